@@ -10,7 +10,7 @@ trait AnyAttempt {
     fn answer(&self) -> Answered;
     fn is_write(&self) -> bool;
     fn is_read(&self) -> bool;
-    fn is_refused(&self) -> bool;
+    fn is_rejected(&self) -> bool;
 }
 
 impl<O: Operation> AnyAttempt for Attempt<O, O::Ret> {
@@ -30,8 +30,8 @@ impl<O: Operation> AnyAttempt for Attempt<O, O::Ret> {
         self.op.is_read()
     }
 
-    fn is_refused(&self) -> bool {
-        self.ret().is_some_and(|ret| self.op.is_refused(ret))
+    fn is_rejected(&self) -> bool {
+        self.ret().is_some_and(|ret| self.op.is_rejected(ret))
     }
 }
 
@@ -66,8 +66,8 @@ impl Operation for Untyped<'_> {
         self.0.is_read()
     }
 
-    fn is_refused(&self, (): &()) -> bool {
-        self.0.is_refused()
+    fn is_rejected(&self, (): &()) -> bool {
+        self.0.is_rejected()
     }
 
     fn read_ask(asked: &Asked) -> Result<Self, Unreadable> {

@@ -298,7 +298,7 @@ impl Fault {
         if self.kind().ends_nodes() {
             let nodes = self.nodes();
             found.births = target.restart(&nodes)?;
-            found.refusals = target.refusals(&nodes)?;
+            found.startup_errors = target.startup_errors(&nodes)?;
         }
         if let Fault::BitFlip { nodes } = self {
             found.flipped_bits = target.flipped_bits_read(nodes)?;

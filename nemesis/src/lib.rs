@@ -39,7 +39,7 @@ pub use fault::conditions::LinkConditions;
 pub use fault::effect::{Effect, Met, effect_of};
 pub use fault::evidence::{
     ClockReading, ConnectionCounts, DiskCounts, Evidence, FlippedBit, Joining, LinkCounts, Loss, Offsets,
-    PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal, Removal,
+    PacketCounts, ProcessExit, ProcessStart, ProcessState, Removal, StartupError,
 };
 pub use fault::kind::Kind;
 pub use fault::names::UnknownFault;

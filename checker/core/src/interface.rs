@@ -185,7 +185,7 @@ impl Default for Budget {
 pub enum Caveat {
     /// The ops break an assumption of the checker, so neither *valid* nor *invalid* means anything.
     #[error("{0}")]
-    Unfit(String),
+    Uncheckable(String),
     /// Some results could not be checked. An *invalid* verdict is reliable, but a *valid* verdict is not.
     #[error("{0}")]
     Unchecked(String),

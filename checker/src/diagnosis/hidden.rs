@@ -100,7 +100,7 @@ fn check_repeatedly(
 fn without_results<O: Operation>(history: &History<O, O::Ret>, is_ignored: &[bool]) -> History<O, O::Ret> {
     let attempts = history.attempts.iter().zip(is_ignored).map(|(attempt, &is_ignored)| {
         let outcome = match attempt.ret() {
-            Some(ret) if is_ignored && attempt.op.is_refused(ret) => Outcome::Fail(String::new()),
+            Some(ret) if is_ignored && attempt.op.is_rejected(ret) => Outcome::Fail(String::new()),
             Some(_) if is_ignored => Outcome::Info(String::new()),
             _ => attempt.outcome.clone(),
         };

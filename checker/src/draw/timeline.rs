@@ -125,7 +125,7 @@ pub(super) fn figure<O: Operation>(
             "began": attempt.invoked.time,
             "to": attempt.completed.map(|at| at.index),
             "ended": attempt.completed.map(|at| at.time),
-            "outcome": if is_refused(attempt) || attempt.failed() { 1 } else if is_acknowledged { 0 } else { 2 },
+            "outcome": if is_rejected(attempt) || attempt.failed() { 1 } else if is_acknowledged { 0 } else { 2 },
             "label": label(&described, VALUE),
             "name": witness.zip(known).and_then(|(witness, op)| witness.name_of(op)),
             "hold": holds.get(&from).map(|hold| json!({ "to": hold.to })),
@@ -159,7 +159,7 @@ pub(super) fn figure<O: Operation>(
 }
 
 /// True if the op returned `false`, meaning that it was rejected and had no effect.
-fn is_refused<O: Operation>(attempt: &Attempt<O, O::Ret>) -> bool {
+fn is_rejected<O: Operation>(attempt: &Attempt<O, O::Ret>) -> bool {
     attempt.ret().is_some_and(|ret| attempt.op.answer(ret).result == Some(Value::Bool(false)))
 }
 

@@ -20,7 +20,7 @@ pub(super) fn play<S: Subject>(plan: &Plan, subject: &S) -> History<S::Op, S::Re
             }
             Phase::Idle => {}
             Phase::Asked => simulation.take_effect(client),
-            Phase::Answered(_) | Phase::GivenUp | Phase::Refused => {
+            Phase::Answered(_) | Phase::GivenUp | Phase::Rejected => {
                 simulation.end(client);
                 idle += 1;
             }
@@ -55,7 +55,7 @@ enum Phase<R> {
     Asked,
     Answered(R),
     GivenUp,
-    Refused,
+    Rejected,
 }
 
 /// The planned outcome of an op.
@@ -175,7 +175,7 @@ impl<'p, S: Subject> Simulation<'p, S> {
     fn take_effect(&mut self, number: usize) {
         let client = &self.clients[number];
         let phase = match client.planned {
-            Planned::Fail => Phase::Refused,
+            Planned::Fail => Phase::Rejected,
             Planned::Info => {
                 self.pending.push((client.attempt, client.key));
                 Phase::GivenUp
@@ -202,7 +202,7 @@ impl<'p, S: Subject> Simulation<'p, S> {
             return Phase::Answered(wrong);
         }
         match self.subject.effect(&mut content.state, op) {
-            None => Phase::Refused,
+            None => Phase::Rejected,
             Some(ret) => {
                 let marked = self.wrong_from.is_some() && S::writes(op);
                 client.left = marked.then(|| S::mark(&content.state));
@@ -236,7 +236,7 @@ impl<'p, S: Subject> Simulation<'p, S> {
                 }
                 Outcome::Ok(ret)
             }
-            Phase::Refused => Outcome::Fail("refused".to_owned()),
+            Phase::Rejected => Outcome::Fail("refused".to_owned()),
             Phase::GivenUp => {
                 client.process += clients;
                 Outcome::Info("no answer".to_owned())

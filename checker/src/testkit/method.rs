@@ -51,7 +51,7 @@ impl<Op: Operation, C: Checker<Op, Op::Ret>> Method<Op, Op::Ret> for ByChecker<C
         reject_mixed_keys(history.attempts.iter().filter(|attempt| !attempt.op.is_about_all_keys()))?;
         reject_mismatched_results(history)?;
         let unchecked = |caveat| match caveat {
-            Some(Caveat::Unfit(reason)) => Err(CheckError::Unsupported(reason)),
+            Some(Caveat::Uncheckable(reason)) => Err(CheckError::Unsupported(reason)),
             Some(Caveat::Unchecked(reason)) => Ok(Some(reason)),
             None => Ok(None),
         };

@@ -52,7 +52,7 @@ impl Check {
 
     /// Returns the reason if the history can't be checked, for example because a key is used as both a list
     /// and a register. The verdict for such a history is *unknown*.
-    pub fn unfit(&self, history: &History<Txn, TxnRead>) -> Option<String> {
+    pub fn uncheckable_reason(&self, history: &History<Txn, TxnRead>) -> Option<String> {
         let is_list = |seen: &Seen| {
             (*seen != Seen::Nothing && *seen != Seen::List(Vec::new())).then(|| value(seen).is_none())
         };
@@ -131,7 +131,7 @@ impl Check {
             strongest: Some(Isolation::StrictSerializable),
             ambiguous: 0,
         };
-        if self.unfit(history).is_some() {
+        if self.uncheckable_reason(history).is_some() {
             return (findings, Violations::default());
         }
         let violations = if deletions::occur_in(history) {
@@ -235,7 +235,7 @@ impl Check {
             let undecided = format!(
                 "no anomaly was found that {level} forbids, but no order that explains every read either"
             );
-            remarks.push(self.unfit(history).unwrap_or(undecided));
+            remarks.push(self.uncheckable_reason(history).unwrap_or(undecided));
         }
         remarks
     }

@@ -27,7 +27,7 @@ pub use corpus::ReadHistory;
 use measure::Options;
 use output::RowReport;
 use peer::{Compared, Files, Peer};
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::flags::{LONGEST, in_seconds, seconds, unknown};
 use report::{Verdict, render};
 use rows::{Checks, MAX_COMPARED_OPS, Measurement, Row};
@@ -104,12 +104,12 @@ struct Bench {
 }
 
 /// Runs `harness bench checker`.
-pub(super) fn bench(args: CheckerArgs, read_history: ReadHistory) -> Result<Exit, Refusal> {
+pub(super) fn bench(args: CheckerArgs, read_history: ReadHistory) -> Result<Exit, CliError> {
     if args.runs == 0 || args.threads == 0 {
-        return Err(Refusal::wrong("--runs and --threads must be at least 1"));
+        return Err(CliError::usage("--runs and --threads must be at least 1"));
     }
     let pool = rayon::ThreadPoolBuilder::new().num_threads(args.threads);
-    pool.build_global().map_err(Refusal::broken)?;
+    pool.build_global().map_err(CliError::internal)?;
     let limit = args.time_limit.unwrap_or(if args.ablation { 10.0 } else { 60.0 });
     let time = seconds("--time-limit", limit, LONGEST)?;
     let budget = Budget { time, ..Budget::default() };
@@ -129,15 +129,15 @@ pub(super) fn bench(args: CheckerArgs, read_history: ReadHistory) -> Result<Exit
 
 /// Measures one benchmark case and prints the result as JSON. This runs in the child process that was started
 /// with `--row`.
-fn one_row(name: &str, variant: Option<&str>, options: &Options, quick: bool) -> Result<Exit, Refusal> {
+fn one_row(name: &str, variant: Option<&str>, options: &Options, quick: bool) -> Result<Exit, CliError> {
     child::exit_with_parent();
     let row = rows::rows(quick).into_iter().find(|row| row.name == name);
-    let row = row.ok_or_else(|| Refusal::wrong(format_args!("--row {name}: no such row")))?;
+    let row = row.ok_or_else(|| CliError::usage(format_args!("--row {name}: no such row")))?;
     let mut options = *options;
     if let Some(name) = variant {
         let variant = ablation::variants().into_iter().find(|variant| variant.name == name);
         let variant =
-            variant.ok_or_else(|| Refusal::wrong(format_args!("--variant {name}: no such variant")))?;
+            variant.ok_or_else(|| CliError::usage(format_args!("--variant {name}: no such variant")))?;
         options = Options { setup: variant.setup, brief: true, ..options };
     }
     render::json(&measure::row(&row, &options))?;
@@ -149,7 +149,7 @@ fn chosen(
     mut rows: Vec<Row>,
     mut dirs: Vec<HistoryDir>,
     only: &[String],
-) -> Result<(Vec<Row>, Vec<HistoryDir>), Refusal> {
+) -> Result<(Vec<Row>, Vec<HistoryDir>), CliError> {
     if only.is_empty() {
         return Ok((rows, dirs));
     }
@@ -166,7 +166,7 @@ fn chosen(
 
 impl Bench {
     /// Runs the default benchmark on all recorded and generated histories, and prints the results.
-    fn plain(&self, as_json: bool) -> Result<Exit, Refusal> {
+    fn plain(&self, as_json: bool) -> Result<Exit, CliError> {
         let mut outcome = Outcome::default();
         for dir in &self.dirs {
             progress(&format!("{} …", dir.name));
@@ -206,7 +206,7 @@ impl Bench {
     }
 
     /// Implements `--ablation`: measures each case with each checker configuration, and prints the table.
-    fn ablation(&self, as_json: bool) -> Result<Exit, Refusal> {
+    fn ablation(&self, as_json: bool) -> Result<Exit, CliError> {
         let variants = ablation::variants();
         let mut outcome = Outcome::default();
         let mut table = Vec::new();
@@ -258,9 +258,9 @@ impl Bench {
 
     /// Implements `--against`: runs our checker and the external checker `peer` on the same histories, and
     /// prints the results.
-    fn against(&self, peer: &Peer, as_json: bool) -> Result<Exit, Refusal> {
+    fn against(&self, peer: &Peer, as_json: bool) -> Result<Exit, CliError> {
         peer.check_exists()?;
-        let place = tempfile::tempdir().map_err(Refusal::broken)?;
+        let place = tempfile::tempdir().map_err(CliError::internal)?;
         let mut outcome = Outcome::default();
         for dir in &self.dirs {
             progress(&format!("{} …", dir.name));
@@ -308,13 +308,13 @@ impl Bench {
         peer: &Peer,
         history: &TypedHistory,
         place: &std::path::Path,
-    ) -> Result<Result<Compared, String>, Refusal> {
+    ) -> Result<Result<Compared, String>, CliError> {
         let files = Files::write(history, place)
-            .map_err(|error| Refusal::broken(format_args!("{}: {error}", place.display())))?;
+            .map_err(|error| CliError::internal(format_args!("{}: {error}", place.display())))?;
         Ok(peer.compare(history, &files, &self.options))
     }
 
-    fn print(&self, outcome: &Outcome, peer: Option<&Peer>, as_json: bool) -> Result<Exit, Refusal> {
+    fn print(&self, outcome: &Outcome, peer: Option<&Peer>, as_json: bool) -> Result<Exit, CliError> {
         if as_json {
             render::json(&json!({
                 "threads": self.threads,
@@ -394,7 +394,7 @@ impl Outcome {
 
     fn exit(&self) -> Exit {
         match (self.wrong.is_empty(), self.missing.is_empty()) {
-            (false, _) => Exit::Broken,
+            (false, _) => Exit::Internal,
             (true, false) => Exit::Unknown,
             (true, true) => Exit::Valid,
         }

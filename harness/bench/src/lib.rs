@@ -12,7 +12,7 @@ mod turns;
 mod usage;
 
 use clap::{Args, Subcommand};
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 
 pub use crate::checker::{ReadHistory, TypedHistory};
 
@@ -36,7 +36,7 @@ enum Subject {
 }
 
 /// Runs `harness bench`. `read_history` loads the files of `bench checker --histories`.
-pub fn bench(args: BenchArgs, read_history: ReadHistory) -> Result<Exit, Refusal> {
+pub fn bench(args: BenchArgs, read_history: ReadHistory) -> Result<Exit, CliError> {
     match args.subject {
         Subject::Raft(args) => raft::flags::raft(args),
         Subject::EventStore(args) => event_store::flags::events(args),
@@ -47,13 +47,13 @@ pub fn bench(args: BenchArgs, read_history: ReadHistory) -> Result<Exit, Refusal
 
 /// Builds the clients' async runtime. It has one worker thread, to leave the other cores to the systems under
 /// test.
-fn runtime() -> Result<tokio::runtime::Runtime, Refusal> {
+fn runtime() -> Result<tokio::runtime::Runtime, CliError> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(1).enable_all().build().map_err(Refusal::broken)
+    builder.worker_threads(1).enable_all().build().map_err(CliError::internal)
 }
 
-fn to_refusal(error: &runner::Error) -> Refusal {
-    if error.is_users() { Refusal::wrong(error) } else { Refusal::broken(error) }
+fn to_cli_error(error: &runner::Error) -> CliError {
+    if error.is_users() { CliError::usage(error) } else { CliError::internal(error) }
 }
 
 /// Prints progress on standard error.

@@ -25,7 +25,7 @@ use checker::{
 use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, check_online, check_whole, load, load_untimed};
 use history::{Answered, Operation, Plain, Seen, printable, show_value, value_number};
 use output::Checked;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::flags::{LONGEST, seconds, writable_file};
 use report::formats::TestCase;
 use report::memory::Mark;
@@ -40,7 +40,7 @@ use crate::args::CheckArgs;
 use crate::source::{Model, OriginalRun, Source};
 
 /// Runs `harness check`: checks every history, prints the results, and returns the most severe exit code.
-pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
+pub(crate) fn check(args: &CheckArgs) -> Result<Exit, CliError> {
     threads::use_threads(args.threads)?;
     let time = match args.time_limit {
         // Allow a limit of 0, because the checker still finds the violations that need no search.
@@ -55,7 +55,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
         args.files.chunks(if args.together { args.files.len() } else { 1 }).collect();
     if args.html.is_some() && histories.len() > 1 {
         let files = histories.len();
-        return Err(Refusal::wrong(format_args!("--html draws one history, and {files} were given")));
+        return Err(CliError::usage(format_args!("--html draws one history, and {files} were given")));
     }
     let mut worst = Exit::Valid;
     let mut objects = Vec::new();
@@ -78,9 +78,9 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
                 };
                 (case, checked.verdict().into())
             }
-            Err(refusal) => {
-                objects.push(json!({ "file": name, "error": refusal.why() }));
-                (TestCase::of_error(&name, &refusal), refusal.tell())
+            Err(error) => {
+                objects.push(json!({ "file": name, "error": error.why() }));
+                (TestCase::of_error(&name, &error), error.print())
             }
         };
         case.took = began.elapsed();
@@ -105,7 +105,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
 
 /// Checks one history, which may be merged from several files. Selects the model first, because it determines
 /// how the ops are parsed.
-fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<Checked, Refusal> {
+fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<Checked, CliError> {
     let unit = args.time_unit.map(Into::into);
     let mut source = if args.together {
         Source::together(files, args.format, args.semantics, unit)?
@@ -118,7 +118,7 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
         return context.check_with_program(command, source);
     }
     if args.expect.iter().any(|expected| expected.level().is_some()) {
-        return Err(Refusal::wrong("--expect: to check an isolation level, use --isolation"));
+        return Err(CliError::usage("--expect: to check an isolation level, use --isolation"));
     }
     // Look ahead for final reads, which affect model detection. Skip this for a pipe with `--online`, whose
     // last lines may not exist yet.
@@ -128,7 +128,7 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
     }
     let model = source.model(args.model())?;
     if args.isolation.is_some() && model != Model::Transactions {
-        return Err(Refusal::wrong("--isolation: only transactions have an isolation level"));
+        return Err(CliError::usage("--isolation: only transactions have an isolation level"));
     }
     // Look up a CAS register as `register`, because detection reports a CAS register even if the history has
     // no compare-and-set.
@@ -141,7 +141,7 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
     }
     if let Some(flag) = args.flags().first() {
         let hint = context.hint_about_model(|_| false);
-        return Err(Refusal::wrong(format_args!("{flag} does not apply to the model {name}{hint}")));
+        return Err(CliError::usage(format_args!("{flag} does not apply to the model {name}{hint}")));
     }
     match model {
         Model::Workload(workload) => context.check_without_flags(workload, source),
@@ -170,9 +170,9 @@ struct AsWorkload<'a> {
 }
 
 impl Visitor for AsWorkload<'_> {
-    type Out = Result<Checked, Refusal>;
+    type Out = Result<Checked, CliError>;
 
-    fn visit<W: Workload>(self, definition: Definition<W>) -> Result<Checked, Refusal> {
+    fn visit<W: Workload>(self, definition: Definition<W>) -> Result<Checked, CliError> {
         let mut workload = definition.build(&self.choice);
         if let Some(level) = self.source.run.as_ref().and_then(|run| run.isolation) {
             workload = workload.with_isolation(level, 0);
@@ -196,15 +196,15 @@ impl Initial<'_> {
         checker: Linearizable<M>,
         read: &M::Op,
         state: impl Fn(RetOf<M>) -> Option<M::State>,
-    ) -> Result<Boxed<M>, Refusal>
+    ) -> Result<Boxed<M>, CliError>
     where
         Boxed<M>: From<Linearizable<M>>,
     {
         let Some(text) = self.0 else { return Ok(checker.into()) };
         let value = serde_json::from_str(text).unwrap_or_else(|_| Value::from(text));
         let answer = read.read_answer(&Answered { value, result: None });
-        let answer =
-            answer.map_err(|error| Refusal::wrong(format_args!("--initial {}: {error}", printable(text))))?;
+        let answer = answer
+            .map_err(|error| CliError::usage(format_args!("--initial {}: {error}", printable(text))))?;
         Ok(match state(answer) {
             Some(state) => checker.starting_from(state).into(),
             None => checker.into(),
@@ -212,7 +212,7 @@ impl Initial<'_> {
     }
 
     /// Returns the value of each key before the first transaction.
-    fn of_transactions(&self) -> Result<Seen, Refusal> {
+    fn of_transactions(&self) -> Result<Seen, CliError> {
         let Some(text) = self.0 else { return Ok(Seen::Nothing) };
         let seen = match serde_json::from_str(text).unwrap_or_else(|_| Value::from(text)) {
             Value::Null => Some(Seen::Nothing),
@@ -222,20 +222,20 @@ impl Initial<'_> {
             value => value_number(&value).map(Seen::Value),
         };
         let expected = "expected the value of a register, such as 0, or the elements of a list, such as [0]";
-        seen.ok_or_else(|| Refusal::wrong(format_args!("--initial {}: {expected}", printable(text))))
+        seen.ok_or_else(|| CliError::usage(format_args!("--initial {}: {expected}", printable(text))))
     }
 
     fn none<O: Operation>(
         &self,
         checker: Box<dyn Checker<O, O::Ret>>,
-    ) -> Result<Box<dyn Checker<O, O::Ret>>, Refusal> {
+    ) -> Result<Box<dyn Checker<O, O::Ret>>, CliError> {
         let name = checker.name();
-        let refusal = || {
-            Refusal::wrong(format_args!(
+        let make_error = || {
+            CliError::usage(format_args!(
                 "--initial: histories of the model {name} always start empty or free"
             ))
         };
-        if self.0.is_some() { Err(refusal()) } else { Ok(checker) }
+        if self.0.is_some() { Err(make_error()) } else { Ok(checker) }
     }
 }
 
@@ -251,7 +251,7 @@ impl Context<'_> {
         checker: &dyn Checker<O, O::Ret>,
         source: Source,
         knows: fn(&O) -> bool,
-    ) -> Result<Checked, Refusal> {
+    ) -> Result<Checked, CliError> {
         let Context { args, budget } = *self;
         self.report(checker.name(), source, |source, run| {
             if args.online && !checker.needs_whole_history() {
@@ -264,7 +264,7 @@ impl Context<'_> {
 
     /// Checks the history against the model of `workload`. Some data types don't use the workload's checker,
     /// because a history from another tool may begin in any state.
-    fn check_without_flags(&self, workload: &'static Entry, source: Source) -> Result<Checked, Refusal> {
+    fn check_without_flags(&self, workload: &'static Entry, source: Source) -> Result<Checked, CliError> {
         let initial = Initial(self.args.initial.as_deref());
         let held = |ret| if let register::Ret::Value(value) = ret { Some(value) } else { None };
         match workload.name() {
@@ -301,11 +301,11 @@ impl Context<'_> {
 
     /// Checks the history with `workload`'s checker, using both the workload flags that the run recorded and
     /// those on the command line.
-    fn check_as(&self, workload: &'static Entry, source: Source) -> Result<Checked, Refusal> {
+    fn check_as(&self, workload: &'static Entry, source: Source) -> Result<Checked, CliError> {
         let flags = [source.as_recorded(workload).flags(), &self.args.flags()].concat();
         let choice = Choice::new(workload).with_flags(flags);
         let hint = self.hint_about_model(|flag| workload.takes(flag));
-        choice.check().map_err(|why| Refusal::wrong(format_args!("{why}{hint}")))?;
+        choice.check().map_err(|why| CliError::usage(format_args!("{why}{hint}")))?;
         workload.visit(AsWorkload { choice, context: self, source })
     }
 
@@ -320,14 +320,14 @@ impl Context<'_> {
 
     /// Checks the history against a user-supplied model. `command` is the shell command from
     /// `--model-program`.
-    fn check_with_program(&self, command: &str, source: Source) -> Result<Checked, Refusal> {
+    fn check_with_program(&self, command: &str, source: Source) -> Result<Checked, CliError> {
         if let Some(flag) = self.args.flags().first() {
-            return Err(Refusal::wrong(format_args!("{flag} does not apply to --model-program")));
+            return Err(CliError::usage(format_args!("{flag} does not apply to --model-program")));
         }
         source.require_real_time("checked with --model-program")?;
-        let errors = tempfile::NamedTempFile::new().map_err(Refusal::broken)?;
+        let errors = tempfile::NamedTempFile::new().map_err(CliError::internal)?;
         let model = runner::model_of(command, errors.path(), self.budget.time);
-        let model = model.map_err(|error| Refusal::wrong(format_args!("--model-program: {error}")))?;
+        let model = model.map_err(|error| CliError::usage(format_args!("--model-program: {error}")))?;
         self.report(model.name(), source.keeping_nil_reads(), |source, run| {
             // Load the whole file even with `--online`, because `calls_of` needs it to infer which field
             // holds each op's result.
@@ -342,11 +342,11 @@ impl Context<'_> {
 
     /// Like `check`, but for transactions. Also accepts files without real-time order, and first tries to
     /// prove the history valid in its compact, packed form.
-    fn check_transactions(&self, check: &Check, source: Source) -> Result<Checked, Refusal> {
+    fn check_transactions(&self, check: &Check, source: Source) -> Result<Checked, CliError> {
         let Context { args, budget } = *self;
         self.report(check.name(), source, |source, run| {
             if args.initial.is_some() && source.begins_with_zero() {
-                return Err(Refusal::wrong("--initial: in this format, registers always begin with 0"));
+                return Err(CliError::usage("--initial: in this format, registers always begin with 0"));
             }
             let loaded = if source.is_untimed() {
                 load_untimed(args, source)?
@@ -358,10 +358,10 @@ impl Context<'_> {
                     ControlFlow::Continue(loaded) => loaded,
                 }
             };
-            if let Some(why) = check.unfit(&loaded.history) {
+            if let Some(why) = check.uncheckable_reason(&loaded.history) {
                 let hint =
                     if args.initial.is_some() { "; --initial counts as a use of every key" } else { "" };
-                return Err(crate::source::refuse(&loaded.path, format_args!("{why}{hint}")));
+                return Err(crate::source::file_error(&loaded.path, format_args!("{why}{hint}")));
             }
             // Don't suggest `--initial` for a run of the harness, which always starts with an empty database.
             let may_have_initial = args.initial.is_none() && run.is_none();
@@ -397,8 +397,8 @@ impl Context<'_> {
         &self,
         model: &'static str,
         mut source: Source,
-        check: impl FnOnce(Source, Option<&OriginalRun>) -> Result<Findings, Refusal>,
-    ) -> Result<Checked, Refusal> {
+        check: impl FnOnce(Source, Option<&OriginalRun>) -> Result<Findings, CliError>,
+    ) -> Result<Checked, CliError> {
         let format = source.format;
         let format_name = source.format_name();
         let reading = source.reading;

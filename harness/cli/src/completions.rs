@@ -2,7 +2,7 @@
 
 use clap::Args;
 use clap_complete::Shell;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::render;
 
 /// Print a shell completion script.
@@ -16,7 +16,7 @@ pub(crate) struct CompletionsArgs {
 }
 
 /// Prints the completion script for the requested shell.
-pub(crate) fn completions(args: &CompletionsArgs, mut harness: clap::Command) -> Result<Exit, Refusal> {
+pub(crate) fn completions(args: &CompletionsArgs, mut harness: clap::Command) -> Result<Exit, CliError> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut harness, "harness", &mut script);
     render::verbatim(&String::from_utf8_lossy(&script))?;

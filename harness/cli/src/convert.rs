@@ -6,18 +6,18 @@
 use std::io::{self, BufWriter, Write};
 
 use history::{History, Pairing, Plain, Reader, WriteError, Writer, printable, write_porcupine};
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::overwrite;
 
 use crate::args::{ConvertArgs, Target};
 use crate::source::{self, Source};
 
 /// Writes the history to standard output.
-pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
+pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, CliError> {
     let source =
         Source::open(&args.file, args.format, args.semantics)?.in_unit(args.time_unit.map(Into::into));
     if overwrite::is_standard_output(&source.path) {
-        return Err(source::refuse(
+        return Err(source::file_error(
             &source.path,
             "standard output is redirected into this file; redirect it to a different file",
         ));
@@ -35,10 +35,10 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
     let written = written.and_then(|()| out.flush().map_err(ConvertError::Out));
     match written {
         Err(ConvertError::Read(error)) => Err(source::unreadable(&path, format, &error)),
-        Err(ConvertError::Unrepresentable(why)) => Err(source::refuse(&path, why)),
+        Err(ConvertError::Unrepresentable(why)) => Err(source::file_error(&path, why)),
         // A closed pipe (`| head`) is not an error.
         Err(ConvertError::Out(error)) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(Refusal::broken(format_args!("standard output: {error}")))
+            Err(CliError::internal(format_args!("standard output: {error}")))
         }
         _ => {
             let mut gap = None;

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::render;
 
 use crate::logging::log_warnings;
-use crate::run::refusal;
+use crate::run::to_cli_error;
 
 /// Heal the custom faults and remove the test data that a killed run left behind.
 ///
@@ -23,12 +23,12 @@ pub(crate) struct HealArgs {
 }
 
 /// Runs `harness heal`.
-pub(crate) fn heal(args: &HealArgs) -> Result<Exit, Refusal> {
+pub(crate) fn heal(args: &HealArgs) -> Result<Exit, CliError> {
     log_warnings();
     let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Refusal::broken)?;
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(CliError::internal)?;
     // Ignore output errors, so that the cleanup continues even if stdout is closed.
     let print_line = |line: &str| drop(render::text(&format!("{}\n", history::printable(line))));
-    runtime.block_on(runner::heal(&args.folder, &print_line)).map_err(|error| refusal(&error))?;
+    runtime.block_on(runner::heal(&args.folder, &print_line)).map_err(|error| to_cli_error(&error))?;
     Ok(Exit::Valid)
 }

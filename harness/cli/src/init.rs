@@ -10,7 +10,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::flags::unknown;
 use report::render;
 use report::words::{program, quote};
@@ -42,10 +42,10 @@ enum Template {
 }
 
 /// Runs `harness init`.
-pub(crate) fn init(args: InitArgs) -> Result<Exit, Refusal> {
+pub(crate) fn init(args: InitArgs) -> Result<Exit, CliError> {
     if runner::systems::is_compose_file(&args.name) {
         if args.folder.is_some() {
-            return Err(Refusal::wrong(
+            return Err(CliError::usage(
                 "init: the draft is written next to the Compose file, so leave out DIR",
             ));
         }
@@ -54,7 +54,7 @@ pub(crate) fn init(args: InitArgs) -> Result<Exit, Refusal> {
     }
     let template = template_named(&args.name)?;
     let folder = args.folder.unwrap_or_else(|| args.name.into());
-    let invalid = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", folder.display()));
+    let invalid = |why: &dyn std::fmt::Display| CliError::usage(format_args!("{}: {why}", folder.display()));
     if fs::read_dir(&folder).is_ok_and(|mut files| files.next().is_some()) {
         return Err(invalid(&"this directory is not empty; choose another one"));
     }
@@ -71,7 +71,7 @@ pub(crate) fn examples() -> impl Iterator<Item = (&'static str, &'static str)> {
     EXAMPLES.iter().map(|example| (example.name, example.about))
 }
 
-fn template_named(name: &str) -> Result<Template, Refusal> {
+fn template_named(name: &str) -> Result<Template, CliError> {
     if let Some(entry) = catalogue::find(name) {
         return Ok(Template::System(entry));
     }
@@ -82,7 +82,7 @@ fn template_named(name: &str) -> Result<Template, Refusal> {
     let known: Vec<&str> = systems.chain(EXAMPLES.iter().map(|example| example.name)).collect();
     if catalogue::names().iter().any(|other| other == name) {
         let known = known.join(", ");
-        return Err(Refusal::wrong(format_args!(
+        return Err(CliError::usage(format_args!(
             "{name} is written in Rust and has no files to copy; choose one of {known}"
         )));
     }
@@ -90,16 +90,16 @@ fn template_named(name: &str) -> Result<Template, Refusal> {
 }
 
 /// Writes `system.toml` next to a Compose file, and returns what to tell the user.
-fn draft(compose_file: &Path) -> Result<String, Refusal> {
+fn draft(compose_file: &Path) -> Result<String, CliError> {
     log_warnings();
-    let (content, is_complete) = runner::systems::draft_system_file(compose_file).map_err(Refusal::wrong)?;
+    let (content, is_complete) = runner::systems::draft_system_file(compose_file).map_err(CliError::usage)?;
     let path = compose_file.with_file_name("system.toml");
     let written = fs::File::create_new(&path).and_then(|mut file| file.write_all(content.as_bytes()));
     written.map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => {
-            Refusal::wrong(format_args!("{} already exists; rename it to get a new draft", path.display()))
+            CliError::usage(format_args!("{} already exists; rename it to get a new draft", path.display()))
         }
-        _ => Refusal::wrong(format_args!("{}: {error}", path.display())),
+        _ => CliError::usage(format_args!("{}: {error}", path.display())),
     })?;
 
     let mut text = format!("created {}\n", path.display());

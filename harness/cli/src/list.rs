@@ -8,7 +8,7 @@ use itertools::Itertools as _;
 use nemesis::Kind;
 use rayon::prelude::*;
 use report::bugs::{self, KnownBug};
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::render;
 use runner::systems::{Lookup, catalogue};
 use runner::{Plan, registry};
@@ -166,7 +166,7 @@ fn bugs() -> Vec<Row> {
 }
 
 /// Runs `harness list`.
-pub(crate) fn list(args: &ListArgs) -> Result<Exit, Refusal> {
+pub(crate) fn list(args: &ListArgs) -> Result<Exit, CliError> {
     if args.json {
         let topics = args.topic.as_ref().map_or(Topic::value_variants(), std::slice::from_ref);
         let object: Map<String, Value> =

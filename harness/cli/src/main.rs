@@ -89,7 +89,7 @@ fn main() -> ExitCode {
     abort::exit_on_abort();
     match std::panic::catch_unwind(|| harness(arguments)) {
         Ok(exit) => exit.into(),
-        Err(_) => Exit::Broken.into(),
+        Err(_) => Exit::Internal.into(),
     }
 }
 
@@ -110,11 +110,11 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
     let json = arguments.iter().take_while(|word| *word != "--").any(|word| word == "--json");
     let password = match passwords::take(&mut arguments) {
         Ok(password) => password,
-        Err(refusal) => return refusal.tell_all(json),
+        Err(error) => return error.print_all(json),
     };
     let words = words_of(&arguments);
-    if let Err(refusal) = passwords::move_secret_settings(&words) {
-        return refusal.tell_all(json);
+    if let Err(error) = passwords::move_secret_settings(&words) {
+        return error.print_all(json);
     }
 
     // `search` runs each case in a child process, which starts here.
@@ -126,7 +126,7 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
     // for one of those commands, switch to the full build before parsing.
     #[cfg(not(feature = "full"))]
     if let Some(command) = partial_build::command(&words) {
-        return partial_build::build_and_continue(command).tell_all(json);
+        return partial_build::build_and_continue(command).print_all(json);
     }
     #[cfg(feature = "full")]
     let arguments = maelstrom::with_implied_command(arguments);
@@ -179,5 +179,5 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         #[cfg(feature = "full")]
         Command::Completions(args) => completions::completions(&args, Harness::organized()),
     };
-    result.unwrap_or_else(|refusal| refusal.tell_all(json))
+    result.unwrap_or_else(|error| error.print_all(json))
 }

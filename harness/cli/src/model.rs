@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use history::text::count;
 use model::{Figures, Limit, Limits, Unknown, Verdict};
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::flags::{LONGEST, did_you_mean, seconds};
 use report::formats::TestCase;
 use report::signals::stop_on_signal;
@@ -88,7 +88,7 @@ impl SearchResult {
 }
 
 /// Runs `harness model`.
-pub(crate) fn model(args: &ModelArgs) -> Result<Exit, Refusal> {
+pub(crate) fn model(args: &ModelArgs) -> Result<Exit, CliError> {
     args.output.reports.check()?;
     let time_limit = args.time_limit.map(|limit| seconds("--time-limit", limit, LONGEST)).transpose()?;
     let core: Box<dyn Core> = match args.system.as_str() {
@@ -99,7 +99,7 @@ pub(crate) fn model(args: &ModelArgs) -> Result<Exit, Refusal> {
                 "--system {system}: only raft and cache have a model{}",
                 did_you_mean(system, &["raft", "cache"])
             );
-            return Err(Refusal::wrong(why));
+            return Err(CliError::usage(why));
         }
     };
     threads::use_threads(args.threads)?;
@@ -125,7 +125,7 @@ struct Search<'a> {
 impl Search<'_> {
     /// Searches one profile after the other. Stops at the first violation, at the time limit, or if
     /// interrupted.
-    fn run(&self, output: &Output) -> Result<Vec<Searched>, Refusal> {
+    fn run(&self, output: &Output) -> Result<Vec<Searched>, CliError> {
         let started = Instant::now();
         let board = Board::new();
         let mut searched = Vec::new();
@@ -159,7 +159,7 @@ impl Search<'_> {
     }
 
     /// Prints the totals, the counterexample and the verdict.
-    fn print(&self, searched: &[Searched], output: &Output) -> Result<Exit, Refusal> {
+    fn print(&self, searched: &[Searched], output: &Output) -> Result<Exit, CliError> {
         let counterexample = searched.last().and_then(|row| row.counterexample.as_ref());
         let verdict = self.verdict(searched);
         if output.json {

@@ -11,7 +11,7 @@ use std::process::{Command, ExitStatus};
 use std::time::Duration;
 use std::{env, io, thread};
 
-use report::exit::Refusal;
+use report::exit::CliError;
 use runner::Plan;
 
 use crate::quick_build::IS_QUICK_BUILD;
@@ -80,14 +80,14 @@ pub(crate) fn server(plan: &Plan) -> Option<&str> {
 }
 
 /// Builds the full program with Cargo, and executes it with the same arguments. Returns only on failure.
-pub(crate) fn build_and_continue(part: &str) -> Refusal {
+pub(crate) fn build_and_continue(part: &str) -> CliError {
     // Only build if Cargo started this program from its own package. An installed harness also sees Cargo's
     // environment variables when another package's tests run it, so check the package name too.
     let is_ours = env::var("CARGO_PKG_NAME").is_ok_and(|name| name == env!("CARGO_PKG_NAME"));
     let (Some(cargo), Some(package), true) =
         (env::var_os("CARGO"), env::var_os("CARGO_MANIFEST_DIR"), is_ours)
     else {
-        return Refusal::wrong(format_args!(
+        return CliError::usage(format_args!(
             "this program was built without `{part}`: use `cargo harness`, or build it with the feature `full`"
         ));
     };
@@ -104,11 +104,13 @@ pub(crate) fn build_and_continue(part: &str) -> Refusal {
         Err(error) => Some(error.to_string()),
     };
     if let Some(why) = failure {
-        return Refusal::broken(format_args!("Cargo could not finish {name}, which `{part}` needs: {why}"));
+        return CliError::internal(format_args!(
+            "Cargo could not finish {name}, which `{part}` needs: {why}"
+        ));
     }
     let mut program = cargo_command(&cargo, "run", build, &package);
     nemesis_net::open_files::restore_limit(&mut program);
-    Refusal::broken(program.args(["--quiet", "--"]).args(&arguments[1..]).exec())
+    CliError::internal(program.args(["--quiet", "--"]).args(&arguments[1..]).exec())
 }
 
 /// Runs a command, and prints the notice if it takes more than a second.

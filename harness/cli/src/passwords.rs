@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use report::exit::Refusal;
+use report::exit::CliError;
 use runner::systems::{FROM_ENVIRONMENT, Lookup};
 use runner::{Classifier, Password};
 
@@ -20,7 +20,7 @@ const FORWARDING_FLAGS: [&str; 3] = ["--set", "--toxiproxy", "--model-program"];
 
 /// Removes the password from the URL of `--system`, and returns it. Also removes it from a misplaced URL,
 /// because the usage error would print that URL.
-pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, Refusal> {
+pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, CliError> {
     let is_drop_in = arguments.first().is_some_and(|name| name.to_string_lossy().ends_with("maelstrom"));
     let command = arguments.get(1).map(|command| command.to_string_lossy());
     let passes_on = is_drop_in || command.is_some_and(|command| FORWARDING_COMMANDS.contains(&&*command));
@@ -37,7 +37,7 @@ pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, Refus
             None => None,
         };
         if let Some(system) = system
-            && let (url, Some(found)) = runner::systems::take_password(system).map_err(Refusal::wrong)?
+            && let (url, Some(found)) = runner::systems::take_password(system).map_err(CliError::usage)?
         {
             *argument = word.replace(system, &url).into();
             password = Some(found);
@@ -49,7 +49,7 @@ pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, Refus
 
 /// If a `--set` value is a secret, re-executes this program with the value moved to an environment variable.
 /// Returns only if there is no secret to move, or on an error.
-pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
+pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), CliError> {
     let command = words.get(1).map_or("", String::as_str);
     // Returns the argument index and the value of each `--flag value` or `--flag=value`.
     let values_of = |flag: &'static str| {
@@ -88,10 +88,10 @@ pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
     if variables.is_empty() {
         return Ok(());
     }
-    let program = env::current_exe().map_err(Refusal::broken)?;
+    let program = env::current_exe().map_err(CliError::internal)?;
     let mut command = Command::new(program);
     command.arg0(&hidden[0]).args(&hidden[1..]).envs(variables);
-    Err(Refusal::broken(nemesis_net::open_files::restore_limit(&mut command).exec()))
+    Err(CliError::internal(nemesis_net::open_files::restore_limit(&mut command).exec()))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use nemesis::Faults;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::flags::{LONGEST, did_you_mean, seconds};
 use runner::systems::{Layout, Lookup, System, catalogue};
 use runner::{
@@ -33,33 +33,33 @@ const DISK_SIZE_MIB: u64 = 2048;
 /// The duration of a smoke test (`--check`), which has no faults.
 const TRIAL_TIME_LIMIT: Duration = Duration::from_secs(4);
 
-fn find_system(name: &str, lookup: &Lookup) -> Result<Arc<dyn System>, Refusal> {
+fn find_system(name: &str, lookup: &Lookup) -> Result<Arc<dyn System>, CliError> {
     runner::systems::find(name, lookup).map_err(|error| {
         let names = catalogue::names();
         let is_known = names.iter().any(|known| known == name);
         let is_misspelt = !runner::systems::is_file(name) && !name.contains("://") && !is_known;
         let near = if is_misspelt { did_you_mean(name, &names) } else { String::new() };
         if near.is_empty() {
-            return Refusal::wrong(format_args!("--system: {error}"));
+            return CliError::usage(format_args!("--system: {error}"));
         }
-        Refusal::wrong(format_args!("--system: unknown system `{name}`{near}"))
+        CliError::usage(format_args!("--system: unknown system `{name}`{near}"))
     })
 }
 
 /// Resolves a case into the plan for a run with the default output directory. Returns an error if the flags
 /// are invalid or don't fit the system.
-pub(crate) fn resolve(case: &Case) -> Result<Plan, Refusal> {
+pub(crate) fn resolve(case: &Case) -> Result<Plan, CliError> {
     Job::new(case.clone(), OutputOptions::DEFAULT_DIRECTORY.into(), KeepArg::UnlessValid).plan()
 }
 
 impl Job {
     /// Resolves the plan for a run with the case's own seed.
-    pub(crate) fn plan(&self) -> Result<Plan, Refusal> {
+    pub(crate) fn plan(&self) -> Result<Plan, CliError> {
         self.plan_for(self.case.flags().seed.unwrap_or_default(), &self.out)
     }
 
     /// Resolves the plan for a run with this seed, whose run directory is created under `directory`.
-    pub(crate) fn plan_for(&self, seed: u64, directory: &Path) -> Result<Plan, Refusal> {
+    pub(crate) fn plan_for(&self, seed: u64, directory: &Path) -> Result<Plan, CliError> {
         // Find the system and its layout first, because most defaults depend on them.
         let case = &self.case;
         let mut args = case.flags();
@@ -75,9 +75,9 @@ impl Job {
             settings.insert(setting.name.clone(), resolved_value(setting, &*system)?);
         }
         args.common.nodes(MOST_NODES)?;
-        let layout = system.layout(args.common.chosen_nodes(), &settings).map_err(Refusal::wrong)?;
+        let layout = system.layout(args.common.chosen_nodes(), &settings).map_err(CliError::usage)?;
         if timeouts.failover.is_some() && !layout.can_show_failover() {
-            return Err(Refusal::wrong(
+            return Err(CliError::usage(
                 "--failover-timeout needs several nodes, and a way to find the leader",
             ));
         }
@@ -90,7 +90,8 @@ impl Job {
             args.common.default_concurrency(clients);
         }
         let level = args.expect.iter().filter_map(|expected| expected.level()).at_most_one();
-        let level = level.map_err(|_| Refusal::wrong("--expect: only one isolation level can be checked"))?;
+        let level =
+            level.map_err(|_| CliError::usage("--expect: only one isolation level can be checked"))?;
 
         // Decide which faults to inject, and how long that takes.
         let (mut faults, injection) = faults::resolve(case, &args, &*system, &layout, place)?;
@@ -117,7 +118,7 @@ impl Job {
             load,
             injection,
         };
-        plan.check().map_err(Refusal::wrong)?;
+        plan.check().map_err(CliError::usage)?;
         // A build without the `full` feature omits some servers. If the plan needs one of them, build the
         // full program and rerun the command with it. This is safe because no command has written a file or
         // started a node yet.
@@ -146,7 +147,7 @@ impl Job {
     }
 }
 
-fn timeouts(args: &RunFlags) -> Result<Timeouts, Refusal> {
+fn timeouts(args: &RunFlags) -> Result<Timeouts, CliError> {
     let timeout = |flag, value: Option<f64>| value.map(|value| seconds(flag, value, LONGEST)).transpose();
     Ok(Timeouts {
         start: timeout("--start-timeout", args.start_timeout)?,
@@ -158,7 +159,7 @@ fn timeouts(args: &RunFlags) -> Result<Timeouts, Refusal> {
 }
 
 /// Returns the workload with its flags. `default_flags` come from the system file.
-fn workload(args: &RunFlags, default_flags: Vec<Flag>, system: &dyn System) -> Result<Choice, Refusal> {
+fn workload(args: &RunFlags, default_flags: Vec<Flag>, system: &dyn System) -> Result<Choice, CliError> {
     let protocol = system.protocol().spec();
     let entry = match args.common.workload {
         Some(_) => args.common.registered_workload()?,
@@ -177,7 +178,7 @@ fn workload(args: &RunFlags, default_flags: Vec<Flag>, system: &dyn System) -> R
     Ok(Choice::new(entry).with_flags(flags.unique_by(|flag| flag.name())))
 }
 
-fn node_options(args: &RunFlags, settings: BTreeMap<String, String>) -> Result<NodeOptions, Refusal> {
+fn node_options(args: &RunFlags, settings: BTreeMap<String, String>) -> Result<NodeOptions, CliError> {
     // A `--bin` without a role is for the nodes that clients connect to.
     let bin = args.bin.iter().rfind(|path| role_and_program(path).0.is_none()).cloned();
     Ok(NodeOptions {
@@ -194,7 +195,7 @@ fn load_options(
     args: &RunFlags,
     time_limit: Duration,
     place: Capabilities,
-) -> Result<LoadOptions, Refusal> {
+) -> Result<LoadOptions, CliError> {
     let default = LoadOptions::default();
     Ok(LoadOptions {
         concurrency: Some(args.common.concurrency(MOST_CLIENTS)?),
@@ -256,7 +257,7 @@ fn disk_options(case: &Case, args: &RunFlags) -> DiskOptions {
 
 /// Fills in unset flags from the system's defaults. Defaults for workload flags are returned instead of
 /// applied, because the caller must first check that the workload accepts them.
-fn apply_defaults(args: &mut RunFlags, layout: &Layout) -> Result<Vec<Flag>, Refusal> {
+fn apply_defaults(args: &mut RunFlags, layout: &Layout) -> Result<Vec<Flag>, CliError> {
     let mut workload_flags = Vec::new();
     for (name, value) in layout.defaults() {
         // An explicit flag overrides the default. The exception is `--expect`, which adds to the guarantees
@@ -265,15 +266,16 @@ fn apply_defaults(args: &mut RunFlags, layout: &Layout) -> Result<Vec<Flag>, Ref
             continue;
         }
         let system = args.common.system();
-        let wrong = |why: &str| Refusal::wrong(format_args!("{system}: `defaults`: {why}"));
+        let usage_error = |why: &str| CliError::usage(format_args!("{system}: `defaults`: {why}"));
 
         // Parse the default as a command-line flag, so that it gets the same validation.
         let mut default =
-            RunArgs::parse(&[format!("--{name}={value}")]).map_err(|error| wrong(error.why()))?.flags;
-        default.check_limits().map_err(|error| wrong(error.why()))?;
+            RunArgs::parse(&[format!("--{name}={value}")]).map_err(|error| usage_error(error.why()))?.flags;
+        default.check_limits().map_err(|error| usage_error(error.why()))?;
         for expected in default.expect.drain(..) {
-            workload_flags
-                .push(expected.guarantee().ok_or_else(|| wrong("for an isolation level, use `isolation`"))?);
+            workload_flags.push(
+                expected.guarantee().ok_or_else(|| usage_error("for an isolation level, use `isolation`"))?,
+            );
         }
         workload_flags.append(&mut default.workload_flags.0);
         *args = args.over(&default);

@@ -12,7 +12,7 @@ pub(crate) mod virtual_time;
 
 use std::path::Path;
 
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::series::seeds;
 use report::words::{program, quote};
@@ -28,12 +28,12 @@ use crate::plan::Job;
 use crate::{run_summary, saved_findings};
 
 /// Runs `harness run`. `argv` is its command line, which the run records.
-pub(crate) fn run(args: &RunArgs, argv: Vec<String>, password: Option<Password>) -> Result<Exit, Refusal> {
+pub(crate) fn run(args: &RunArgs, argv: Vec<String>, password: Option<Password>) -> Result<Exit, CliError> {
     let output = &args.destination.output;
     output.reports.check()?;
     let seeds = args.seeds.as_deref().map(seeds).transpose()?;
     if seeds.is_none() && args.part.is_given() {
-        return Err(Refusal::wrong("--part needs --seeds, such as 0..100"));
+        return Err(CliError::usage("--part needs --seeds, such as 0..100"));
     }
     let part = seeds.as_ref().map(|seeds| args.part.part(seeds)).transpose()?.flatten();
 
@@ -58,7 +58,7 @@ pub(crate) fn run(args: &RunArgs, argv: Vec<String>, password: Option<Password>)
     }
 }
 
-fn run_once(executor: &Executor, plan: &Plan, output: &Output) -> Result<Exit, Refusal> {
+fn run_once(executor: &Executor, plan: &Plan, output: &Output) -> Result<Exit, CliError> {
     let board = Board::new();
     if !output.json {
         describe::announce(plan, output.verbose).lines().for_each(|line| board.line(line));
@@ -94,29 +94,29 @@ fn recheck_after_divergence(case: &Case, record: &RealRun) -> Option<String> {
     Some(format!("{} recheck {}", program(), quote(&directory.to_string_lossy())))
 }
 
-fn print(finished: &Finished, output: &Output) -> Result<Exit, Refusal> {
+fn print(finished: &Finished, output: &Output) -> Result<Exit, CliError> {
     if output.json {
         render::json(&finished.record)?;
     } else {
         output.print_summary(&finished.text, &run_summary::summary(&finished.record))?;
     }
-    Ok(finished.check_cleanup().map_or_else(Refusal::tell, |()| finished.verdict().into()))
+    Ok(finished.check_cleanup().map_or_else(CliError::print, |()| finished.verdict().into()))
 }
 
-fn run_trial(executor: &Executor, plan: &Plan) -> Result<Exit, Refusal> {
+fn run_trial(executor: &Executor, plan: &Plan) -> Result<Exit, CliError> {
     let finished = executor.execute_with_progress(plan)?;
     finished.check_cleanup()?;
     if executor.cancel.is_cancelled() {
         return render::text("interrupted\n").map(|()| Exit::Unknown);
     }
     render::text(&finished.text)?;
-    Ok(if finished.can_be_tested { Exit::Valid } else { Exit::Wrong })
+    Ok(if finished.can_be_tested { Exit::Valid } else { Exit::Usage })
 }
 
-fn test_case_of_error(seed: u64, error: &Refusal) -> TestCase {
+fn test_case_of_error(seed: u64, error: &CliError) -> TestCase {
     TestCase::of_error(&format!("seed {seed}"), error)
 }
 
-pub(crate) fn refusal(error: &runner::Error) -> Refusal {
-    if error.is_users() { Refusal::wrong(error) } else { Refusal::broken(error) }
+pub(crate) fn to_cli_error(error: &runner::Error) -> CliError {
+    if error.is_users() { CliError::usage(error) } else { CliError::internal(error) }
 }

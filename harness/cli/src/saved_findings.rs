@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::recheck::SavedFinding;
 use report::{Coverage, Folder, RunRecord, SavedEngine, Verdict};
 use runner::Observed;
@@ -25,10 +25,10 @@ pub(crate) struct Located {
 }
 
 /// Returns the findings under these paths, without duplicates. For a file, its parent directory is searched.
-pub(crate) fn find_all(paths: &[PathBuf]) -> Result<Vec<Located>, Refusal> {
+pub(crate) fn find_all(paths: &[PathBuf]) -> Result<Vec<Located>, CliError> {
     let mut found = Vec::new();
     for path in paths {
-        let metadata = fs::metadata(path).map_err(|error| wrong(path, &error))?;
+        let metadata = fs::metadata(path).map_err(|error| usage_error(path, &error))?;
         let directory = match path.parent() {
             _ if metadata.is_dir() => path,
             Some(parent) if parent != Path::new("") => parent,
@@ -46,11 +46,11 @@ pub(crate) fn is_finding(directory: &Path) -> bool {
     directory.join(SavedFinding::FILE).exists() || is_run()
 }
 
-fn wrong(path: &Path, why: &dyn std::fmt::Display) -> Refusal {
-    Refusal::wrong(format_args!("{}: {why}", path.display()))
+fn usage_error(path: &Path, why: &dyn std::fmt::Display) -> CliError {
+    CliError::usage(format_args!("{}: {why}", path.display()))
 }
 
-fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(), Refusal> {
+fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(), CliError> {
     // If `harness reduce` has reduced this run, use the reduced case. It is faster and has a measured failure
     // rate.
     let reduced = directory.join("reduced");
@@ -60,7 +60,10 @@ fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(
         // `mv FINDING fixed/` twice without creating `fixed` first.
         let mut children = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
         if let Some(inner) = children.find(|child| child.join(SavedFinding::FILE).exists()) {
-            return Err(wrong(&inner, &"this finding is inside another one; give each its own directory"));
+            return Err(usage_error(
+                &inner,
+                &"this finding is inside another one; give each its own directory",
+            ));
         }
         found.push(Located { directory: directory.to_owned(), saved });
         return Ok(());
@@ -69,14 +72,14 @@ fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(
     if has("run.json") || has("case.json") || has("replay.json") || has("ops.txt") || has("messages.jsonl") {
         match without_file(directory)? {
             Some(saved) => found.push(Located { directory: directory.to_owned(), saved }),
-            None if depth == 0 => return Err(wrong(directory, &"this run has not found a bug")),
+            None if depth == 0 => return Err(usage_error(directory, &"this run has not found a bug")),
             None => {}
         }
         return Ok(());
     }
 
     let entries = fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let entries = entries.map_err(|error| wrong(directory, &error))?;
+    let entries = entries.map_err(|error| usage_error(directory, &error))?;
     let visible = entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
     let (children, files): (Vec<PathBuf>, Vec<PathBuf>) =
         visible.map(fs::DirEntry::path).sorted().partition(|path| path.is_dir());
@@ -90,7 +93,7 @@ fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(
         return collect_search(&children, found);
     }
     if depth >= MAX_DEPTH || (depth > 0 && children.is_empty() && !files.is_empty()) {
-        return Err(wrong(
+        return Err(usage_error(
             directory,
             &"this is neither a finding nor a failed run: it has no finding.json or case.json",
         ));
@@ -99,7 +102,7 @@ fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(
 }
 
 /// Adds the bug reports of a search, and one run for each finding that has no report.
-fn collect_search(children: &[PathBuf], found: &mut Vec<Located>) -> Result<(), Refusal> {
+fn collect_search(children: &[PathBuf], found: &mut Vec<Located>) -> Result<(), CliError> {
     let mut of_search = Vec::new();
     for report in children.iter().filter(|child| is_numbered(child, "finding-")) {
         collect(report, 1, &mut of_search)?;
@@ -126,7 +129,7 @@ fn is_numbered(directory: &Path, prefix: &str) -> bool {
 
 /// Builds a `SavedFinding` for a directory without `finding.json`: a real run, or a finding from an earlier
 /// release. Returns `None` for a run that found no bug.
-fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
+fn without_file(directory: &Path) -> Result<Option<SavedFinding>, CliError> {
     let has = |name: &str| directory.join(name).exists();
     let unnamed = |engine| SavedFinding::new(engine, "", &Coverage::default());
     if has("replay.json") {
@@ -136,7 +139,10 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
         // Without results, this is either an interrupted run (which has `run.json`) or a bug report from an
         // earlier release. Only the bug report is usable.
         if has("run.json") || !has("case.json") {
-            return Err(wrong(directory, &"this run has no results.json, so it is not known what it found"));
+            return Err(usage_error(
+                directory,
+                &"this run has no results.json, so it is not known what it found",
+            ));
         }
         return Ok(Some(with_any_threads(unnamed(SavedEngine::Run))));
     }
@@ -146,7 +152,7 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
         return Ok(None);
     }
     if matches!(engine, Some(SavedEngine::Crash | SavedEngine::Maelstrom)) {
-        return Err(wrong(
+        return Err(usage_error(
             directory,
             &"this run is from an earlier release; repeat it, and recheck the new run",
         ));

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use raft::script::play;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::{TerminalSummary, Verdict, render};
 
 /// Run a test script against the Raft core, and print the output of each command.
@@ -28,11 +28,11 @@ pub(crate) struct ScriptArgs {
 }
 
 /// Runs `harness script`.
-pub(crate) fn script(args: &ScriptArgs) -> Result<Exit, Refusal> {
+pub(crate) fn script(args: &ScriptArgs) -> Result<Exit, CliError> {
     let name = args.file.display();
     let text =
-        history::read_text(&args.file).map_err(|error| Refusal::wrong(format_args!("{name}: {error}")))?;
-    let played = play(&text).map_err(|error| Refusal::wrong(format_args!("{name}: {error}")))?;
+        history::read_text(&args.file).map_err(|error| CliError::usage(format_args!("{name}: {error}")))?;
+    let played = play(&text).map_err(|error| CliError::usage(format_args!("{name}: {error}")))?;
     let verdict = match (&played.violation, &played.halted) {
         (None, None) => Verdict::Valid,
         _ => Verdict::Invalid,

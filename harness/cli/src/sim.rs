@@ -18,7 +18,7 @@ mod variations;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::series::{Inputs, Series};
 use report::{Output, Verdict, render, threads};
@@ -33,7 +33,7 @@ use crate::args::SimArgs;
 const TITLE: &str = "harness sim";
 
 /// Runs `harness sim`.
-pub(crate) fn sim(args: &SimArgs) -> Result<Exit, Refusal> {
+pub(crate) fn sim(args: &SimArgs) -> Result<Exit, CliError> {
     let output = &args.destination.output;
     threads::use_threads(args.threads)?;
     output.reports.check()?;
@@ -65,7 +65,7 @@ fn sweep(
     arguments: &Arguments,
     output: &Output,
     cases: &mut Vec<TestCase>,
-) -> Result<Exit, Refusal> {
+) -> Result<Exit, CliError> {
     if arguments.trace {
         let traced = arguments.plan.record(arguments.seeds.start, sim::RunOptions::traced());
         print_trace(traced.result.trace.as_deref());

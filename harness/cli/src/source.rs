@@ -23,7 +23,7 @@ pub(crate) use options::{FormatArg, SemanticsArg, UnitArg};
 pub(crate) use original_run::OriginalRun;
 use original_run::{SMALL, read_run};
 pub(crate) use remarks::{Remarks, notes};
-use report::exit::Refusal;
+use report::exit::CliError;
 use workload::registry::{Choice, Entry};
 
 /// A history that was opened, and read far enough to know its format and data type.
@@ -51,14 +51,14 @@ pub(crate) struct Source {
 }
 
 /// Finds the history file in a run directory or a Jepsen test directory.
-fn history_in(folder: &Path) -> Result<PathBuf, Refusal> {
+fn history_in(folder: &Path) -> Result<PathBuf, CliError> {
     let known = [HISTORY, "history.edn", "history.txt", "jepsen.log"];
     let found = known
         .iter()
         .flat_map(|name| plain_or_compressed(name))
         .map(|name| folder.join(name))
         .find(|path| path.is_file());
-    found.ok_or_else(|| refuse(folder, format_args!("contains no history: none of {}", known.join(", "))))
+    found.ok_or_else(|| file_error(folder, format_args!("contains no history: none of {}", known.join(", "))))
 }
 
 /// Returns a file name, and then that name with the extension of each compression format.
@@ -125,7 +125,7 @@ fn is_for_porcupine(start: &[u8]) -> bool {
 
 impl Source {
     /// Opens a file, the history in a directory, or standard input for `-`.
-    pub(crate) fn open(path: &Path, format: FormatArg, reading: SemanticsArg) -> Result<Source, Refusal> {
+    pub(crate) fn open(path: &Path, format: FormatArg, reading: SemanticsArg) -> Result<Source, CliError> {
         let folder = path.is_dir();
         let path = if folder { history_in(path)? } else { path.to_owned() };
         let recorded = plain_or_compressed(HISTORY).any(|name| path.ends_with(name)) || path.ends_with(SMALL);
@@ -133,7 +133,7 @@ impl Source {
         let from: Box<dyn BufRead> = if path == Path::new("-") {
             Box::new(BufReader::new(io::stdin()))
         } else {
-            open_file(&path).map_err(|error| refuse(&path, error))?
+            open_file(&path).map_err(|error| file_error(&path, error))?
         };
         Source::from_lines(from, path, format, reading, run)
     }
@@ -144,14 +144,14 @@ impl Source {
         format: FormatArg,
         reading: SemanticsArg,
         run: Option<OriginalRun>,
-    ) -> Result<Source, Refusal> {
-        let hint = conversion_hint(from.fill_buf().map_err(|error| refuse(&path, error))?);
+    ) -> Result<Source, CliError> {
+        let hint = conversion_hint(from.fill_buf().map_err(|error| file_error(&path, error))?);
         if let Some(hint) = hint {
-            return Err(refuse(&path, hint));
+            return Err(file_error(&path, hint));
         }
         let mut inference = Inference::default();
         let opening = Opening::read_until(from, format.chosen(), |line| inference.observe(line));
-        let opening = opening.map_err(|error| refuse(&path, error))?;
+        let opening = opening.map_err(|error| file_error(&path, error))?;
         let format = match (opening.format(), opening.begins()) {
             (Some(format), _) => format,
             // An empty file is an empty history in any format.
@@ -165,7 +165,7 @@ impl Source {
                     "begins with `{begins}`, which matches no known format ({known}); to record a history, \
                      write one JSON object per line, with the fields in docs/testing/histories.md"
                 );
-                return Err(refuse(&path, why));
+                return Err(file_error(&path, why));
             }
         };
         let usual = opening.reading().unwrap_or(format.reading());
@@ -205,7 +205,7 @@ impl Source {
     /// Selects an eventually consistent model for a set or counter history that has final reads, or that
     /// comes from an eventually consistent Maelstrom workload. This may read the whole file. Does nothing if
     /// the history has a run record.
-    pub(crate) fn look_for_final_reads(&mut self) -> Result<(), Refusal> {
+    pub(crate) fn look_for_final_reads(&mut self) -> Result<(), CliError> {
         if self.run.is_some() {
             return Ok(());
         }
@@ -214,7 +214,7 @@ impl Source {
                 (model, "Maelstrom requires only convergence")
             }
             (_, Some(model))
-                if self.opening.has_final_reads().map_err(|error| refuse(&self.path, error))? =>
+                if self.opening.has_final_reads().map_err(|error| file_error(&self.path, error))? =>
             {
                 (model, "it has final reads")
             }
@@ -231,7 +231,7 @@ impl Source {
 
     /// Returns the model to check the history against. Unless the user has `chosen` one, the model comes from
     /// the run's workload, or is inferred from the ops.
-    pub(crate) fn model(&self, chosen: Option<Model>) -> Result<Model, Refusal> {
+    pub(crate) fn model(&self, chosen: Option<Model>) -> Result<Model, CliError> {
         if let Some(model) = chosen {
             if model != Model::Transactions {
                 self.require_real_time(&format!("checked as {model}"))?;
@@ -247,7 +247,7 @@ impl Source {
         if let Some(model) = recorded.or(self.eventual) {
             return Ok(model);
         }
-        self.inference.model().map_err(|why| refuse(&self.path, why))
+        self.inference.model().map_err(|why| file_error(&self.path, why))
     }
 
     /// Returns `workload` configured with the flags of the run that recorded the history.
@@ -266,10 +266,13 @@ impl Source {
     /// Reads the whole history with ops of type `O`, as the format's own checker would. In EDN, that ignores
     /// reads of `nil`, so use the result only to compare checkers.
     #[cfg(feature = "full")]
-    fn read<O: Operation>(mut self, model: Model) -> Result<history::History<O, O::Ret>, Refusal> {
+    fn read<O: Operation>(mut self, model: Model) -> Result<history::History<O, O::Ret>, CliError> {
         self.keeps_nil_reads = false;
         let (path, format) = (self.path.clone(), self.format);
-        self.reader().ahead().read_all().map_err(|error| unfit_ops(&path, format, model.name(), None, &error))
+        self.reader()
+            .ahead()
+            .read_all()
+            .map_err(|error| unsupported_ops(&path, format, model.name(), None, &error))
     }
 
     /// Returns a reader that parses the history line by line, with ops of type `O`.
@@ -289,25 +292,25 @@ impl Source {
 const HISTORY: &str = "history.jsonl";
 
 /// The error for a history that cannot be parsed.
-pub(crate) fn unreadable(path: &Path, format: Format, error: &ReadError) -> Refusal {
-    refuse(path, format_args!("as {format}: {error}"))
+pub(crate) fn unreadable(path: &Path, format: Format, error: &ReadError) -> CliError {
+    file_error(path, format_args!("as {format}: {error}"))
 }
 
 /// Builds the error for ops that don't fit the model, and says how the model was chosen.
-pub(crate) fn unfit_ops(
+pub(crate) fn unsupported_ops(
     path: &Path,
     format: Format,
     model: &str,
     chosen: Option<Model>,
     error: &ReadError,
-) -> Refusal {
+) -> CliError {
     // Only name the chosen model if it is a data type. Other workloads get the general hint.
     let chosen = chosen.filter(|model| model.data_type().is_some());
     match (&error.what, chosen) {
         (Flaw::Unreadable(_), Some(chosen)) => {
-            refuse(path, format_args!("as {format} for the model {chosen}: {error}"))
+            file_error(path, format_args!("as {format} for the model {chosen}: {error}"))
         }
-        (Flaw::Unreadable(_), None) => refuse(
+        (Flaw::Unreadable(_), None) => file_error(
             path,
             format_args!(
                 "as {format}: {error} (its first ops match the model {model}; use --model to choose another)"
@@ -318,13 +321,13 @@ pub(crate) fn unfit_ops(
 }
 
 /// Builds an error about a file. Escapes control characters, because file names and contents are untrusted.
-pub(crate) fn refuse(path: &Path, why: impl Display) -> Refusal {
-    Refusal::wrong(printable(&format!("{}: {why}", path.display())))
+pub(crate) fn file_error(path: &Path, why: impl Display) -> CliError {
+    CliError::usage(printable(&format!("{}: {why}", path.display())))
 }
 
 /// Reads a history file for `harness bench checker`. Returns `None` if its data type has no benchmark.
 #[cfg(feature = "full")]
-pub(crate) fn read_for_benchmark(path: &Path) -> Result<Option<bench::TypedHistory>, Refusal> {
+pub(crate) fn read_for_benchmark(path: &Path) -> Result<Option<bench::TypedHistory>, CliError> {
     use bench::TypedHistory;
 
     let source = Source::open(path, FormatArg::Auto, SemanticsArg::Auto)?;

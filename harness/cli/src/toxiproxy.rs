@@ -4,7 +4,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::signals::on_signal;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
@@ -36,9 +36,9 @@ pub(crate) struct ToxiproxyArgs {
 }
 
 /// Runs `harness toxiproxy`.
-pub(crate) fn toxiproxy(args: &ToxiproxyArgs) -> Result<Exit, Refusal> {
+pub(crate) fn toxiproxy(args: &ToxiproxyArgs) -> Result<Exit, CliError> {
     log_warnings();
-    let runtime = Runtime::new().map_err(|error| Refusal::broken(format_args!("no threads: {error}")))?;
+    let runtime = Runtime::new().map_err(|error| CliError::internal(format_args!("no threads: {error}")))?;
     let stop = CancellationToken::new();
     let stopping = stop.clone();
     runtime.spawn(on_signal(move || stopping.cancel()));
@@ -56,9 +56,9 @@ pub(crate) fn toxiproxy(args: &ToxiproxyArgs) -> Result<Exit, Refusal> {
     })
 }
 
-fn cannot_listen(args: &ToxiproxyArgs, error: &io::Error) -> Refusal {
+fn cannot_listen(args: &ToxiproxyArgs, error: &io::Error) -> CliError {
     let address = format!("{}:{}", args.host, args.port);
-    Refusal::wrong(match error.kind() {
+    CliError::usage(match error.kind() {
         io::ErrorKind::AddrInUse => {
             format!("--port {}: another program is listening on {address}", args.port)
         }
@@ -66,12 +66,12 @@ fn cannot_listen(args: &ToxiproxyArgs, error: &io::Error) -> Refusal {
     })
 }
 
-async fn populate(server: &Server, file: &Path) -> Result<(), Refusal> {
-    let wrong = |error: String| Refusal::wrong(format_args!("--config {}: {error}", file.display()));
-    let json = history::read_text(file).map_err(|error| wrong(error.to_string()))?;
-    server.populate(json.as_bytes()).await.map(drop).map_err(|refusal| match refusal {
-        toxiproxy::Refusal::BadBody(cause) => wrong(format!("not a JSON array of proxies: {cause}")),
-        other => wrong(other.to_string()),
+async fn populate(server: &Server, file: &Path) -> Result<(), CliError> {
+    let usage_error = |error: String| CliError::usage(format_args!("--config {}: {error}", file.display()));
+    let json = history::read_text(file).map_err(|error| usage_error(error.to_string()))?;
+    server.populate(json.as_bytes()).await.map(drop).map_err(|error| match error {
+        toxiproxy::ApiError::BadBody(cause) => usage_error(format!("not a JSON array of proxies: {cause}")),
+        other => usage_error(other.to_string()),
     })
 }
 

@@ -7,7 +7,7 @@ use clap::Args;
 use faulty_disk::model::Rules;
 use itertools::Itertools;
 use report::Output;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::flag_words::changed_flags;
 use report::flags::{LONGEST, did_you_mean, seconds, writable_folder};
 use report::words::{program, quote};
@@ -65,16 +65,16 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub(crate) fn new(mut case: CrashCase, out: PathBuf, output: Output) -> Result<Settings, Refusal> {
+    pub(crate) fn new(mut case: CrashCase, out: PathBuf, output: Output) -> Result<Settings, CliError> {
         if !case.check.contains(DATA) {
-            return Err(Refusal::wrong(
+            return Err(CliError::usage(
                 "--check: the command must contain {data}, the directory with the files to check",
             ));
         }
         reject_misspelled_output(&case.check)?;
         if !(1..=MAX_STATES).contains(&case.max_states) {
             let states = case.max_states;
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "--max-states {states}: must be between 1 and {MAX_STATES}"
             )));
         }
@@ -137,7 +137,7 @@ impl Settings {
 /// Rejects a misspelled `{output}`, such as `{ouput}`. The typo would hide the program's output from the
 /// check, which could then pass every state. Other braces are allowed, since they may be shell or program
 /// syntax.
-fn reject_misspelled_output(check: &str) -> Result<(), Refusal> {
+fn reject_misspelled_output(check: &str) -> Result<(), CliError> {
     for (start, _) in check.match_indices('{') {
         let Some((name, _)) = check[start + 1..].split_once('}') else { continue };
         let word = format!("{{{name}}}");
@@ -145,7 +145,7 @@ fn reject_misspelled_output(check: &str) -> Result<(), Refusal> {
         // `out = 1; f'{out}'`.
         let is_variable = check[..start].ends_with('$') || names(&check.replace(&word, " ")).contains(&name);
         if word != OUTPUT && !is_variable && resembles_output(name) {
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "--check: unknown placeholder {word}; did you mean {OUTPUT}?"
             )));
         }

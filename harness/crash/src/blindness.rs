@@ -4,7 +4,7 @@
 //! nothing if the acknowledgements are missing or arrive late, or if it accepts their loss. This module looks
 //! for evidence of that by running the check on states that no power failure would leave.
 
-use report::exit::Refusal;
+use report::exit::CliError;
 
 use crate::args::Settings;
 use crate::check::{CheckResult, Checker};
@@ -34,7 +34,7 @@ pub(crate) fn find(
     recorded: &Recorded,
     explorer: &Explorer<'_>,
     settings: &Settings,
-) -> Result<Option<Blindness>, Refusal> {
+) -> Result<Option<Blindness>, CliError> {
     let recording = &recorded.recording;
     let checker = explorer.checker;
     if !checker.reads_output() {
@@ -70,7 +70,7 @@ fn blindness_at(
     limit: usize,
     recording: &Recording,
     checker: &Checker<'_>,
-) -> Result<Option<Blindness>, Refusal> {
+) -> Result<Option<Blindness>, CliError> {
     let step = moments.len().div_ceil(limit);
     let mut replay = recording.replay();
     let mut blindness = Blindness::ToEverything;
@@ -99,7 +99,7 @@ pub(crate) fn late_output(recorded: &Recorded) -> Option<usize> {
 
 /// True if the late output acknowledges writes that were synced at different times. A closing summary, or the
 /// acknowledgements of a single batch, are late too, but rightly so.
-fn is_buffered(recorded: &Recorded, checker: &Checker<'_>) -> Result<bool, Refusal> {
+fn is_buffered(recorded: &Recorded, checker: &Checker<'_>) -> Result<bool, CliError> {
     let Recorded { recording, output, .. } = recorded;
     let Some(start) = late_output(recorded) else { return Ok(false) };
     let line_ends: Vec<usize> = (start + 1..output.len()).filter(|end| output[end - 1] == b'\n').collect();

@@ -11,7 +11,7 @@ use std::{fs, io};
 use faulty_disk::model::Image;
 use foldhash::quality::FixedState;
 use report::Crash;
-use report::exit::Refusal;
+use report::exit::CliError;
 
 use crate::args::{DATA, OUTPUT, Settings};
 use crate::commands::{Commands, Ending, cannot, end_of, last_lines};
@@ -119,7 +119,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks these files with the first `printed` bytes of output, or returns the cached result.
-    pub(crate) fn check(&self, image: &Image, printed: usize) -> Result<CheckResult, Refusal> {
+    pub(crate) fn check(&self, image: &Image, printed: usize) -> Result<CheckResult, CliError> {
         let fingerprint = self.fingerprint(image, printed);
         if let Some(known) = lock(&self.cache).get(&fingerprint) {
             return Ok(known.clone());
@@ -133,12 +133,12 @@ impl<'a> Checker<'a> {
     }
 
     /// Runs the check, ignoring the cache, the time budget and the limit on killed checks.
-    pub(crate) fn check_again(&self, image: &Image, printed: usize) -> Result<CheckResult, Refusal> {
+    pub(crate) fn check_again(&self, image: &Image, printed: usize) -> Result<CheckResult, CliError> {
         self.run(printed, |data| image.save(data))
     }
 
     /// Runs the check after overwriting every file of `image` with garbage.
-    pub(crate) fn check_corrupted(&self, image: &Image, printed: usize) -> Result<CheckResult, Refusal> {
+    pub(crate) fn check_corrupted(&self, image: &Image, printed: usize) -> Result<CheckResult, CliError> {
         self.run(printed, |data| image.save(data).and_then(|()| corrupt_directory(data)))
     }
 
@@ -148,7 +148,7 @@ impl<'a> Checker<'a> {
         image: &Image,
         printed: usize,
         files: &[PathBuf],
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, CliError> {
         let damages: [fn(&Path) -> io::Result<()>; 2] = [corrupt_file, |path| fs::remove_file(path)];
         for damage in damages {
             let save = |data: &Path| {
@@ -168,7 +168,7 @@ impl<'a> Checker<'a> {
         &self,
         printed: usize,
         save: impl FnOnce(&Path) -> io::Result<()>,
-    ) -> Result<CheckResult, Refusal> {
+    ) -> Result<CheckResult, CliError> {
         if self.is_interrupted() {
             return Ok(CheckResult::Skipped);
         }

@@ -13,7 +13,7 @@ use std::{env, fmt, thread};
 use nemesis_net::process::describe;
 use nemesis_net::{Launch, Process, Supervisor};
 use report::Scratch;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::signals::stop_on_signal;
 use report::words::quote;
 
@@ -71,10 +71,10 @@ impl Drop for OrphanGuard<'_> {
 }
 
 impl Commands {
-    pub(crate) fn start() -> Result<Commands, Refusal> {
+    pub(crate) fn start() -> Result<Commands, CliError> {
         Ok(Commands {
             interrupt: stop_on_signal(),
-            supervisor: Supervisor::start().map_err(Refusal::broken)?,
+            supervisor: Supervisor::start().map_err(CliError::internal)?,
             scratch: create_scratch().map_err(cannot("create a temporary directory"))?,
             orphans: Mutex::new(Orphans::adopt().map_err(cannot("adopt the daemons of commands"))?),
         })
@@ -93,15 +93,15 @@ impl Commands {
         self.interrupt.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn spawn(&self, launch: Launch) -> Result<Running<'_>, Refusal> {
+    pub(crate) fn spawn(&self, launch: Launch) -> Result<Running<'_>, CliError> {
         let outputs = [launch.stdout.clone(), launch.stderr.clone()];
         let guard = OrphanGuard { number: self.orphans().begin_command(), commands: self };
-        let process = self.supervisor.spawn(launch).map_err(Refusal::broken)?;
+        let process = self.supervisor.spawn(launch).map_err(CliError::internal)?;
         Ok(Running { process, outputs, guard })
     }
 
     /// Runs a shell command, and writes its stdout and stderr to `log`.
-    pub(crate) fn shell(&self, command: &str, log: &Path, timeout: Duration) -> Result<Ending, Refusal> {
+    pub(crate) fn shell(&self, command: &str, log: &Path, timeout: Duration) -> Result<Ending, CliError> {
         let launch = Launch {
             program: "/bin/sh".into(),
             arguments: vec!["-c".into(), command.into()],
@@ -125,7 +125,7 @@ impl Running<'_> {
         &mut self,
         timeout: Duration,
         should_stop: impl Fn() -> bool,
-    ) -> Result<Ending, Refusal> {
+    ) -> Result<Ending, CliError> {
         let began = Instant::now();
         let is_too_long = |path: &PathBuf| fs::metadata(path).is_ok_and(|file| file.len() > MAX_OUTPUT);
         loop {
@@ -190,8 +190,8 @@ pub(crate) fn last_lines(output: &[u8]) -> String {
 }
 
 /// Returns a `map_err` adapter that reports an I/O error as `cannot WHAT: ERROR`.
-pub(crate) fn cannot(what: &str) -> impl FnOnce(io::Error) -> Refusal {
-    move |error| Refusal::broken(format_args!("cannot {what}: {error}"))
+pub(crate) fn cannot(what: &str) -> impl FnOnce(io::Error) -> CliError {
+    move |error| CliError::internal(format_args!("cannot {what}: {error}"))
 }
 
 /// Creates a temporary directory whose path needs no shell quoting, so that placeholders work both inside and

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use faulty_disk::model::{LostData, Outcome};
 use rayon::iter::{ParallelBridge as _, ParallelIterator as _};
 use report::Board;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::render::abridged;
 
 use crate::MAX_KINDS;
@@ -127,7 +127,7 @@ impl Explorer<'_> {
         recording: &Recording,
         max_states: usize,
         purpose: Purpose<'_>,
-    ) -> Result<Explored, Refusal> {
+    ) -> Result<Explored, CliError> {
         self.board.state(|| "building states".to_owned());
         let selection = states::select(recording, self.checker, max_states, self.seed);
         let selected = selection.states.len();
@@ -146,7 +146,7 @@ impl Explorer<'_> {
         let mut replay = recording.replay();
         let states = selection.states.iter().enumerate().take_while(|_| !is_done());
         let work = states.map(|(position, state)| (position, *state, replay.until(state.ops)));
-        work.par_bridge().try_for_each(|(position, state, point)| -> Result<(), Refusal> {
+        work.par_bridge().try_for_each(|(position, state, point)| -> Result<(), CliError> {
             let crash = point.files.crash();
             let outcome = crash.outcome(&state.loss.picks(&crash));
             let answer = self.checker.check(&outcome.image, point.printed)?;

@@ -43,7 +43,7 @@ use std::time::{Instant, SystemTime};
 
 use itertools::Itertools as _;
 use report::Board;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::render;
 use report::{Folder, Verdict, stamp};
@@ -64,10 +64,10 @@ use crate::work::Work;
 const MAX_KINDS: usize = 8;
 
 /// Runs `harness crash`.
-pub fn crash(args: CrashArgs) -> Result<Exit, Refusal> {
+pub fn crash(args: CrashArgs) -> Result<Exit, CliError> {
     let settings = Settings::new(args.case, args.out, args.output)?;
     report::threads::use_threads(settings.case.threads)?;
-    faulty_disk::check_machine().map_err(Refusal::broken)?;
+    faulty_disk::check_machine().map_err(CliError::internal)?;
 
     let began = Instant::now();
     let board = Board::new();
@@ -99,7 +99,7 @@ pub fn crash(args: CrashArgs) -> Result<Exit, Refusal> {
 }
 
 /// Records the program, checks its states, and writes the run directory under `out`.
-fn examine(settings: &Settings, out: &Path, board: &Board, purpose: Purpose<'_>) -> Result<Report, Refusal> {
+fn examine(settings: &Settings, out: &Path, board: &Board, purpose: Purpose<'_>) -> Result<Report, CliError> {
     let started = SystemTime::now();
     let commands = Commands::start()?;
     board.phase("recording");
@@ -122,7 +122,7 @@ fn examine(settings: &Settings, out: &Path, board: &Board, purpose: Purpose<'_>)
 }
 
 /// Rejects a check that fails before the program starts or after it finishes, since no program could pass it.
-fn require_sound_check(recorded: &Recorded, checker: &Checker<'_>) -> Result<(), Refusal> {
+fn require_sound_check(recorded: &Recorded, checker: &Checker<'_>) -> Result<(), CliError> {
     let recording = &recorded.recording;
     let mut states = Vec::new();
     if recorded.cut.is_none() {
@@ -140,7 +140,7 @@ fn require_sound_check(recorded: &Recorded, checker: &Checker<'_>) -> Result<(),
                 "--check fails without any power failure ({}{hint}), {when}\n{}",
                 check_failure.ending, check_failure.output
             );
-            return Err(Refusal::wrong(why.trim_end()));
+            return Err(CliError::usage(why.trim_end()));
         }
     }
     Ok(())
@@ -151,7 +151,7 @@ fn find_failures(
     explorer: &Explorer<'_>,
     settings: &Settings,
     purpose: Purpose<'_>,
-) -> Result<Findings, Refusal> {
+) -> Result<Findings, CliError> {
     let recording = &recorded.recording;
     let explored = explorer.explore(recording, settings.case.max_states, purpose)?;
     let mut kinds = Vec::new();
@@ -184,7 +184,7 @@ fn examine_failure(
     explorer: &Explorer<'_>,
     group: &Group,
     settings: &Settings,
-) -> Result<Finding, Refusal> {
+) -> Result<Finding, CliError> {
     let recording = &recorded.recording;
     let checker = explorer.checker;
     let example = Example::of(group, recording);

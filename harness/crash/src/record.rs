@@ -15,7 +15,7 @@ use nemesis_net::Launch;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
-use report::exit::Refusal;
+use report::exit::CliError;
 
 use crate::args::{DATA, Settings};
 use crate::commands::{Commands, Ending, MAX_OUTPUT, cannot, last_lines, tail};
@@ -120,7 +120,7 @@ fn lock(recorder: &Mutex<Recorder>) -> MutexGuard<'_, Recorder> {
     recorder.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorded, Refusal> {
+pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorded, CliError> {
     match record_once(settings, commands, true)? {
         Some(recorded) => Ok(recorded),
         None => Ok(record_once(settings, commands, false)?
@@ -137,7 +137,7 @@ fn record_once(
     settings: &Settings,
     commands: &Commands,
     sees_writeback: bool,
-) -> Result<Option<Recorded>, Refusal> {
+) -> Result<Option<Recorded>, CliError> {
     let suffix = if sees_writeback { "" } else { "-again" };
     let [data, stdout, stderr, socket] =
         ["data", "stdout", "stderr", "disk"].map(|name| commands.path(&format!("{name}{suffix}")));
@@ -200,7 +200,7 @@ fn record_once(
             } else {
                 format!("the program failed without any power failure ({ending})\n{excerpt}")
             };
-            return Err(Refusal::wrong(why.trim_end()));
+            return Err(CliError::usage(why.trim_end()));
         }
         Ending::TimedOut(_) => Some(format!("{ending}; see --time-limit")),
         Ending::TooMuchOutput | Ending::Stopped => Some(ending.to_string()),
@@ -215,14 +215,14 @@ fn record_once(
     Ok(Some(Recorded { recording, output, errors, cut, was_outlived, flaw }))
 }
 
-fn set_up(settings: &Settings, commands: &Commands, data: &Path) -> Result<(), Refusal> {
+fn set_up(settings: &Settings, commands: &Commands, data: &Path) -> Result<(), CliError> {
     let Some(setup) = &settings.case.setup else { return Ok(()) };
     let log = commands.path("setup.log");
     match commands.shell(&setup.replace(DATA, &data.to_string_lossy()), &log, settings.time_limit)? {
         Ending::Exited(status) if status.success() => Ok(()),
         // Ctrl-C isn't a setup failure. It will also stop the program, and is reported then.
         Ending::Stopped => Ok(()),
-        ending => Err(Refusal::wrong(format!("--setup failed ({ending})\n{}", tail(&log)).trim_end())),
+        ending => Err(CliError::usage(format!("--setup failed ({ending})\n{}", tail(&log)).trim_end())),
     }
 }
 

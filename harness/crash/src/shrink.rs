@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use engine::{Reducer, Reducible};
-use report::exit::Refusal;
+use report::exit::CliError;
 
 use crate::check::{CheckFailure, CheckResult, Checker};
 use crate::explore::Example;
@@ -33,9 +33,9 @@ impl Reducible for Goal<'_> {
     type Case = State;
     /// The failure, or `None` if the check passed or was skipped.
     type Run = Option<Example>;
-    type Error = Refusal;
+    type Error = CliError;
 
-    fn run(&self, state: &State) -> Result<Option<Example>, Refusal> {
+    fn run(&self, state: &State) -> Result<Option<Example>, CliError> {
         let State { point, picks } = state.clone();
         let outcome = point.files.crash().outcome(&picks);
         Ok(match self.checker.check(&outcome.image, point.printed)? {
@@ -61,7 +61,7 @@ pub(crate) fn shrink(
     example: Example,
     recording: &Recording,
     checker: &Checker<'_>,
-) -> Result<Example, Refusal> {
+) -> Result<Example, CliError> {
     let check_failure = Arc::clone(&example.check_failure);
     let goal = Goal { checker, check_failure: &check_failure };
     let state = State { point: example.point.clone(), picks: example.picks.clone() };

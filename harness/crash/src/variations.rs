@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use rayon::{ThreadPool, ThreadPoolBuilder};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::recheck::{SavedCommand, SavedFinding, Variations};
 use report::{Board, Coverage, Folder, Outcome, Output, SavedEngine};
 use serde::{Deserialize, Serialize};
@@ -37,9 +37,9 @@ struct Recordings {
 
 impl CrashCase {
     /// Returns the variations of a saved finding. Their repeat commands use the output directory `out`.
-    pub fn variations(self, out: &Path, saved: &SavedFinding) -> Result<Box<dyn Variations>, Refusal> {
+    pub fn variations(self, out: &Path, saved: &SavedFinding) -> Result<Box<dyn Variations>, CliError> {
         let mut settings = Settings::new(self, out.to_owned(), Output::default())?;
-        faulty_disk::check_machine().map_err(Refusal::broken)?;
+        faulty_disk::check_machine().map_err(CliError::internal)?;
         if let Some(Setup { seed, work }) = saved.setup()? {
             settings.seed = seed;
             settings.expected_work = work;
@@ -50,7 +50,7 @@ impl CrashCase {
 
 /// Writes `finding.json` for a failed run. Its failure rate is measured unless the user has turned off
 /// reducing.
-pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) -> Result<(), Refusal> {
+pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) -> Result<(), CliError> {
     let settings = Settings { expected_work: report.work.clone(), ..settings.clone() };
     let mut saved = unmeasured_finding(&settings)?;
     let folder = Folder::open(report.directory())?.in_use();
@@ -58,7 +58,7 @@ pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) 
     let Some(budget) = settings.reduce_for else { return Ok(()) };
 
     board.phase("measuring how often it fails");
-    let scratch = tempfile::tempdir().map_err(Refusal::broken)?;
+    let scratch = tempfile::tempdir().map_err(CliError::internal)?;
     let recordings = Recordings::new(settings, saved.threads)?;
     // A failed measurement only gets a note, because the original failure is already confirmed.
     match saved.measure(&recordings, scratch.path(), MAX_MEASURED_RUNS, budget) {
@@ -70,7 +70,7 @@ pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) 
     }
 }
 
-fn unmeasured_finding(settings: &Settings) -> Result<SavedFinding, Refusal> {
+fn unmeasured_finding(settings: &Settings) -> Result<SavedFinding, CliError> {
     let mut saved = SavedFinding::new(SavedEngine::Crash, SIGNATURE, &Coverage::default());
     saved.command = Some(SavedCommand::new(&settings.words()));
     saved.set_setup(&Setup { seed: settings.seed, work: settings.expected_work.clone() })?;
@@ -78,8 +78,8 @@ fn unmeasured_finding(settings: &Settings) -> Result<SavedFinding, Refusal> {
 }
 
 impl Recordings {
-    fn new(settings: Settings, threads: usize) -> Result<Recordings, Refusal> {
-        let pool = ThreadPoolBuilder::new().num_threads(threads).build().map_err(Refusal::broken)?;
+    fn new(settings: Settings, threads: usize) -> Result<Recordings, CliError> {
+        let pool = ThreadPoolBuilder::new().num_threads(threads).build().map_err(CliError::internal)?;
         Ok(Recordings { settings: Settings { reduce_for: None, ..settings }, pool })
     }
 }
@@ -90,14 +90,14 @@ impl Variations for Recordings {
         number: u64,
         out: &Path,
         _: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, Refusal> {
+    ) -> Result<Option<Outcome>, CliError> {
         let seed = self.settings.seed.wrapping_add(number);
         let settings = self.settings.with_seed(seed);
         let report = self.pool.install(|| examine(&settings, out, &Board::hidden(), Purpose::Recheck))?;
         Ok((!report::signals::is_interrupted()).then(|| report.outcome()))
     }
 
-    fn save(&self, number: u64, _: &Path, outcome: &mut Outcome) -> Result<(), Refusal> {
+    fn save(&self, number: u64, _: &Path, outcome: &mut Outcome) -> Result<(), CliError> {
         let seed = self.settings.seed.wrapping_add(number);
         let Some(directory) = &outcome.folder else { return Ok(()) };
         unmeasured_finding(&self.settings.with_seed(seed))?.write(&Folder::open(directory)?)

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use faulty_disk::model::{FileSystem, Op};
 use history::text::count;
 use itertools::Itertools as _;
-use report::exit::Refusal;
+use report::exit::CliError;
 use serde::{Deserialize, Serialize};
 
 use crate::args::DATA;
@@ -67,7 +67,7 @@ impl Work {
         recording: &Recording,
         blindness: Option<Blindness>,
         checker: &Checker<'_>,
-    ) -> Result<Option<String>, Refusal> {
+    ) -> Result<Option<String>, CliError> {
         // Require acknowledged writes, because a program that rejects every request would pass a durability
         // check trivially.
         let must_acknowledge = before.map_or(checker.reads_output(), |before| before.acknowledgements > 0);
@@ -127,7 +127,7 @@ fn written_files(recording: &Recording, end: &FileSystem) -> Vec<(PathBuf, u64)>
     remaining.rev().unique_by(|(path, _)| path.clone()).collect()
 }
 
-fn check_needs_written_files(recording: &Recording, checker: &Checker<'_>) -> Result<bool, Refusal> {
+fn check_needs_written_files(recording: &Recording, checker: &Checker<'_>) -> Result<bool, CliError> {
     let end = recording.replay().until(recording.steps.len());
     let paths = written_files(recording, &end.files).into_iter().map(|(path, _)| path).collect_vec();
     checker.needs_files(&end.files.image(), end.printed, &paths)

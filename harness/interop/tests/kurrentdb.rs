@@ -71,8 +71,8 @@ async fn rust_client_appends_reads_and_deletes() {
     client.append_to_stream("order-1", &when(StreamState::NoStream), event("Placed", 4)).await.unwrap();
     assert_eq!(numbers(&client, "order-1", &forwards).await.unwrap(), [4]);
     client.tombstone_stream("order-1", &TombstoneStreamOptions::default()).await.unwrap();
-    let refused = client.append_to_stream("order-1", &when(StreamState::Any), event("Placed", 5)).await;
-    assert!(matches!(refused, Err(Error::ResourceDeleted)), "{refused:?}");
+    let rejected = client.append_to_stream("order-1", &when(StreamState::Any), event("Placed", 5)).await;
+    assert!(matches!(rejected, Err(Error::ResourceDeleted)), "{rejected:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

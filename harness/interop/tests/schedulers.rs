@@ -122,10 +122,10 @@ fn crate_without_known_license_stops_packaging() {
         output(Command::new("cargo").args(["generate-lockfile", "--offline"]).current_dir(root));
         output(Command::new("cp").arg("-r").arg(Path::new(ROOT).join(".ci")).arg(root));
 
-        let refused = package(root, &root.join("out")).output().unwrap();
-        let error = String::from_utf8_lossy(&refused.stderr);
+        let rejected = package(root, &root.join("out")).output().unwrap();
+        let error = String::from_utf8_lossy(&rejected.stderr);
         assert!(error.contains(&format!("no packages: the crate foreign 1.0.0 {reason}")), "{error}");
-        assert!(!refused.status.success() && !root.join("out").exists());
+        assert!(!rejected.status.success() && !root.join("out").exists());
     }
 }
 

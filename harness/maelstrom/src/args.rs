@@ -8,7 +8,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, value_parser};
 use history::NodeId;
 use itertools::Itertools as _;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::{Board, Output, flags};
 use serde::{Deserialize, Serialize};
 use strum::VariantNames;
@@ -206,7 +206,7 @@ pub(crate) struct CommonArgs {
 impl TestArgs {
     /// Validates the flags and builds the test. The test keeps `origin`, the parsed command, for saving and
     /// repeating its runs.
-    pub(crate) fn into_test(self, origin: &NodeCase) -> Result<Test, Refusal> {
+    pub(crate) fn into_test(self, origin: &NodeCase) -> Result<Test, CliError> {
         let settings = self.settings()?;
         let is_mixed = self.common.seeds.is_mixed(self.common.seed);
         for (flag, is_given) in
@@ -218,7 +218,8 @@ impl TestArgs {
         }
         let mut seeds = self.common.seeds.check(&settings, self.common.seed, self.test_count)?;
         let CommonArgs { bin, arguments, out, output, logging, .. } = self.common;
-        let bin = bin.ok_or_else(|| Refusal::wrong("--bin is missing: name the program that runs a node"))?;
+        let bin =
+            bin.ok_or_else(|| CliError::usage("--bin is missing: name the program that runs a node"))?;
         let program = Program::find(&bin, arguments)?;
         flags::writable_folder("--out", &out)?;
         output.reports.check()?;
@@ -257,7 +258,7 @@ impl TestArgs {
         })
     }
 
-    pub(crate) fn settings(&self) -> Result<Settings, Refusal> {
+    pub(crate) fn settings(&self) -> Result<Settings, CliError> {
         let mut settings = Settings::new(self.workload, self.node_count.unwrap_or_default());
         if self.node_count.is_none() {
             let in_file = self.nodes_file.as_deref().map(names_in).transpose()?.unwrap_or_default();
@@ -275,7 +276,7 @@ impl TestArgs {
         settings.settle = nanoseconds("--settle", self.settle)?;
         settings.rate = self.rate.unwrap_or(settings.rate);
         if !(0.0..=MAX_RATE).contains(&settings.rate) {
-            return Err(Refusal::wrong(format_args!("--rate must be between 0 and {MAX_RATE}")));
+            return Err(CliError::usage(format_args!("--rate must be between 0 and {MAX_RATE}")));
         }
 
         settings.latency = self.latency.unwrap_or_default() * MILLISECOND;
@@ -283,7 +284,7 @@ impl TestArgs {
         settings.max_messages = self.max_messages;
         settings.nemesis = fault_kinds(&self.nemesis)?;
         match self.nemesis_interval {
-            Some(..0.01) => return Err(Refusal::wrong("--nemesis-interval must be at least 0.01 seconds")),
+            Some(..0.01) => return Err(CliError::usage("--nemesis-interval must be at least 0.01 seconds")),
             Some(seconds) => settings.nemesis_interval = nanoseconds("--nemesis-interval", seconds)?,
             None if settings.nemesis != [FaultKind::Partition] => settings.nemesis_interval = SHORT_INTERVAL,
             None => {}
@@ -338,27 +339,27 @@ where
     PossibleValuesParser::new(T::VARIANTS).try_map(|name| name.parse::<T>())
 }
 
-fn nanoseconds(flag: &str, seconds: f64) -> Result<u64, Refusal> {
+fn nanoseconds(flag: &str, seconds: f64) -> Result<u64, CliError> {
     Ok(flags::seconds(flag, seconds, MAX_TIME)?.as_nanos().try_into().expect("a day fits"))
 }
 
-fn names_in(path: &Path) -> Result<Vec<String>, Refusal> {
-    let wrong =
-        |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("--nodes-file {}: {why}", path.display()));
-    let text = history::read_text(path).map_err(|error| wrong(&error))?;
+fn names_in(path: &Path) -> Result<Vec<String>, CliError> {
+    let usage_error =
+        |why: &dyn std::fmt::Display| CliError::usage(format_args!("--nodes-file {}: {why}", path.display()));
+    let text = history::read_text(path).map_err(|error| usage_error(&error))?;
     let names: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
     if names.is_empty() {
-        return Err(wrong(&"the file has no node names"));
+        return Err(usage_error(&"the file has no node names"));
     }
     Ok(names)
 }
 
-fn nodes(names: &[String]) -> Result<Vec<NodeId>, Refusal> {
+fn nodes(names: &[String]) -> Result<Vec<NodeId>, CliError> {
     if names.is_empty() {
         return Ok((1..=5).map(NodeId).collect());
     }
     if names.len() > MAX_NODES.into() || !names.iter().all_unique() {
-        return Err(Refusal::wrong(format_args!("--nodes must be at most {MAX_NODES} different names")));
+        return Err(CliError::usage(format_args!("--nodes must be at most {MAX_NODES} different names")));
     }
     let node = |name: &String| {
         // Restrict node names, because they are used as message addresses and as log file names.
@@ -366,7 +367,7 @@ fn nodes(names: &[String]) -> Result<Vec<NodeId>, Refusal> {
             name.bytes().all(|byte| byte.is_ascii_alphanumeric()) && (1..=40).contains(&name.len());
         let is_client = name.strip_prefix('c').is_some_and(|number| number.parse::<u64>().is_ok());
         NodeId::named(name).filter(|_| is_plain && !is_client).ok_or_else(|| {
-            Refusal::wrong(format_args!(
+            CliError::usage(format_args!(
                 "--nodes: `{name}` must be 1 to 40 letters and digits, and not a client's name such as c1"
             ))
         })
@@ -374,17 +375,17 @@ fn nodes(names: &[String]) -> Result<Vec<NodeId>, Refusal> {
     names.iter().map(node).collect()
 }
 
-fn concurrency(text: &str, nodes: usize) -> Result<usize, Refusal> {
+fn concurrency(text: &str, nodes: usize) -> Result<usize, CliError> {
     let (number, factor) = text.strip_suffix('n').map_or((text, 1), |number| (number, nodes));
     let clients = number.parse::<usize>().ok().and_then(|number| number.checked_mul(factor));
     clients.filter(|clients| (1..=MAX_CLIENTS).contains(clients)).ok_or_else(|| {
-        Refusal::wrong(format_args!(
+        CliError::usage(format_args!(
             "--concurrency must be a number such as 10 or 2n, of 1 to {MAX_CLIENTS} clients"
         ))
     })
 }
 
-fn fault_kinds(names: &[String]) -> Result<Vec<FaultKind>, Refusal> {
+fn fault_kinds(names: &[String]) -> Result<Vec<FaultKind>, CliError> {
     let mut kinds = Vec::new();
     for name in names.iter().map(|name| name.trim()) {
         match name {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
 use report::Output;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::flag_words::{changed_flags, check_values};
 use report::recheck::{SavedFinding, Variations};
 use report::words::quote;
@@ -42,10 +42,10 @@ enum Flags {
 impl MaelstromArgs {
     /// Converts these arguments, which were parsed from `argv`, into a [`NodeCase`]. Fails for any subcommand
     /// other than `maelstrom test`.
-    pub fn into_case(self, argv: &[String]) -> Result<NodeCase, Refusal> {
+    pub fn into_case(self, argv: &[String]) -> Result<NodeCase, CliError> {
         match self.command {
             Command::Test(args) => Ok(NodeCase::new(Flags::Test(args), argv)),
-            _ => Err(Refusal::wrong("the saved command is not a test")),
+            _ => Err(CliError::usage("the saved command is not a test")),
         }
     }
 }
@@ -87,7 +87,7 @@ impl NodeCase {
         out: &Path,
         directory: &Path,
         saved: &SavedFinding,
-    ) -> Result<Box<dyn Variations>, Refusal> {
+    ) -> Result<Box<dyn Variations>, CliError> {
         // Reset the seed and output flags, because `harness recheck` picks its own seeds and prints its own
         // results.
         "harness".clone_into(&mut self.invoked_as);
@@ -104,7 +104,7 @@ impl NodeCase {
     }
 
     /// Validates the case, and returns its tests. Only a challenge can have more than one.
-    pub(crate) fn tests(&self) -> Result<Vec<Test>, Refusal> {
+    pub(crate) fn tests(&self) -> Result<Vec<Test>, CliError> {
         match &self.flags {
             Flags::Test(args) => Ok(vec![args.clone().into_test(self)?]),
             Flags::Challenge(args) => challenges::tests(args, self),

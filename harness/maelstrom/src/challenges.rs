@@ -2,7 +2,7 @@
 //! and checks its performance targets.
 
 use clap::{Args, Parser};
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::{flags, render};
 use serde::{Deserialize, Serialize};
 
@@ -154,14 +154,14 @@ pub(crate) fn parse(flags: &str) -> TestArgs {
 }
 
 /// Runs `harness challenge`. `argv` is the command line, of which only the program's name is used.
-pub fn challenge(args: &ChallengeArgs, argv: &[String]) -> Result<Exit, Refusal> {
+pub fn challenge(args: &ChallengeArgs, argv: &[String]) -> Result<Exit, CliError> {
     if args.name.is_none() {
         return list(args.common.output.json);
     }
     test::command(args.to_case(argv).tests()?)
 }
 
-pub(crate) fn tests(args: &ChallengeArgs, origin: &NodeCase) -> Result<Vec<test::Test>, Refusal> {
+pub(crate) fn tests(args: &ChallengeArgs, origin: &NodeCase) -> Result<Vec<test::Test>, CliError> {
     let name = args.name.as_deref().unwrap_or_default();
     let Some(challenge) = CHALLENGES.iter().find(|challenge| challenge.name.eq_ignore_ascii_case(name))
     else {
@@ -183,7 +183,7 @@ pub(crate) fn tests(args: &ChallengeArgs, origin: &NodeCase) -> Result<Vec<test:
     Ok(tests)
 }
 
-fn list(json: bool) -> Result<Exit, Refusal> {
+fn list(json: bool) -> Result<Exit, CliError> {
     if json {
         let objects = CHALLENGES.map(|Challenge { name, title, runs, .. }| serde_json::json!({ "name": name, "title": title, "runs": runs }));
         return render::json(&serde_json::json!({ "challenges": objects })).map(|()| Exit::Valid);

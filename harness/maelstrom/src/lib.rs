@@ -34,7 +34,7 @@ mod test;
 use std::ffi::OsString;
 use std::path::Path;
 
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 
 use crate::args::Command;
 pub use crate::args::MaelstromArgs;
@@ -56,7 +56,7 @@ fn is_drop_in(program: impl AsRef<Path>) -> bool {
 }
 
 /// Runs `harness maelstrom`. `argv` is the command line, of which only the program's name is used.
-pub fn maelstrom(args: MaelstromArgs, argv: &[String]) -> Result<Exit, Refusal> {
+pub fn maelstrom(args: MaelstromArgs, argv: &[String]) -> Result<Exit, CliError> {
     match args.command {
         Command::Test(_) => test::command(args.into_case(argv)?.tests()?),
         Command::Serve(args) => serve::serve(&args),

@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 use nix::unistd::{AccessFlags, access};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::words::quote;
 
 /// Script interpreters, by file extension.
@@ -25,26 +25,26 @@ pub(crate) struct Program {
 impl Program {
     /// Resolves `--bin` relative to the current directory, as Maelstrom does. A bare name falls back to
     /// `PATH`.
-    pub(crate) fn find(bin: &Path, arguments: Vec<String>) -> Result<Program, Refusal> {
-        let wrong = |why: &str| Refusal::wrong(format_args!("--bin {}: {why}", bin.display()));
+    pub(crate) fn find(bin: &Path, arguments: Vec<String>) -> Result<Program, CliError> {
+        let usage_error = |why: &str| CliError::usage(format_args!("--bin {}: {why}", bin.display()));
         let is_bare = bin.components().count() == 1 && !bin.exists();
         let found = is_bare.then(|| on_search_path(bin)).flatten();
         let path = std::path::absolute(found.as_deref().unwrap_or(bin))
-            .map_err(|error| wrong(&error.to_string()))?;
+            .map_err(|error| usage_error(&error.to_string()))?;
         if !path.is_file() {
-            return Err(wrong(if path.is_dir() {
+            return Err(usage_error(if path.is_dir() {
                 "this is a directory, not a program"
             } else {
                 "there is no such file"
             }));
         }
         if access(&path, AccessFlags::X_OK).is_err() {
-            return Err(wrong(&format!(
+            return Err(usage_error(&format!(
                 "it is not executable: run `chmod +x {}`",
                 quote(&bin.to_string_lossy())
             )));
         }
-        check_first_line(&path).map_err(|why| wrong(&why))?;
+        check_first_line(&path).map_err(|why| usage_error(&why))?;
         Ok(Program { path, arguments: arguments.into_iter().map(resolve_script).collect() })
     }
 }

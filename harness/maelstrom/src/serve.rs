@@ -11,7 +11,7 @@ use clap::Args;
 use itertools::Itertools as _;
 use maud::html;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::page::{frame, plain_line};
 use report::{Folder, past_runs, render, signals};
 use tokio::net::TcpListener;
@@ -35,16 +35,16 @@ pub(crate) struct ServeArgs {
     out: PathBuf,
 }
 
-pub(crate) fn serve(ServeArgs { port, out }: &ServeArgs) -> Result<Exit, Refusal> {
+pub(crate) fn serve(ServeArgs { port, out }: &ServeArgs) -> Result<Exit, CliError> {
     let store = fs::canonicalize(out).map_err(|error| {
-        Refusal::wrong(format_args!("--out {}: {error}; a test creates this directory", out.display()))
+        CliError::usage(format_args!("--out {}: {error}; a test creates this directory", out.display()))
     })?;
     let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Refusal::broken)?;
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(CliError::internal)?;
     runtime.block_on(async {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).await;
-        let listener = listener.map_err(|error| Refusal::wrong(format_args!("--port {port}: {error}")))?;
-        let address = listener.local_addr().map_err(Refusal::broken)?;
+        let listener = listener.map_err(|error| CliError::usage(format_args!("--port {port}: {error}")))?;
+        let address = listener.local_addr().map_err(CliError::internal)?;
         render::text(&format!("the runs in {} are at http://{address}/ until Ctrl-C\n", out.display()))?;
 
         let router =
@@ -52,7 +52,7 @@ pub(crate) fn serve(ServeArgs { port, out }: &ServeArgs) -> Result<Exit, Refusal
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
         tokio::spawn(signals::on_signal(|| drop(stop)));
         tokio::select! {
-            served = axum::serve(listener, router).into_future() => served.map_err(Refusal::broken)?,
+            served = axum::serve(listener, router).into_future() => served.map_err(CliError::internal)?,
             _ = stopped => {}
         }
         Ok(Exit::Valid)

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use checker::Budget;
 use clap::Args;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::run_log::{self, RunKind};
 use report::{Folder, Output, Verdict, render, signals, stamp};
@@ -75,10 +75,10 @@ pub(crate) struct Logging {
 
 impl Test {
     /// Creates the run directory, `OUT/WORKLOAD/TIME-SEED`, and links `latest` and `current` to it.
-    pub(crate) fn create_run_directory(&self) -> Result<Folder, Refusal> {
+    pub(crate) fn create_run_directory(&self) -> Result<Folder, CliError> {
         let name = format!("{}-{}", stamp(SystemTime::now()), self.settings.seed);
         let folder = Folder::begin_run(&self.out, &self.settings.workload.to_string(), &name)
-            .map_err(Refusal::broken)?;
+            .map_err(CliError::internal)?;
 
         // Create the symlinks that scripts written for Maelstrom expect. Ignore errors, because a concurrent
         // run may be creating the same links.
@@ -136,9 +136,9 @@ impl Test {
     }
 
     /// Appends a run of this test to the run log.
-    pub(crate) fn log(&self, kind: RunKind) -> Result<(), Refusal> {
+    pub(crate) fn log(&self, kind: RunKind) -> Result<(), CliError> {
         let time_limit = Duration::from_nanos(self.settings.time_limit);
-        run_log::record(kind, time_limit, &self.origin.words()).map_err(Refusal::broken)
+        run_log::record(kind, time_limit, &self.origin.words()).map_err(CliError::internal)
     }
 
     /// Returns the command and flags that repeat only the run with this test's seed.
@@ -165,7 +165,7 @@ impl Test {
 
 /// Runs the tests in order, each with all its seeds or repetitions. Stops at the first test that is not
 /// valid.
-pub(crate) fn command(tests: impl AsRef<[Test]>) -> Result<Exit, Refusal> {
+pub(crate) fn command(tests: impl AsRef<[Test]>) -> Result<Exit, CliError> {
     let tests = tests.as_ref();
     let first = tests.first().expect("there is a test");
     if first.seeds.as_ref().is_some_and(Seeds::is_part) {
@@ -179,7 +179,7 @@ pub(crate) fn command(tests: impl AsRef<[Test]>) -> Result<Exit, Refusal> {
     first.output.report(&title, cases, result)
 }
 
-fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refusal> {
+fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, CliError> {
     let json = tests.iter().any(|test| test.output.json);
     let repeated = tests.iter().flat_map(|test| {
         (0..test.count).map(move |repetition| test.with_seed(test.settings.seed.wrapping_add(repetition)))
@@ -241,11 +241,11 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
     Ok(report.record.verdict.into())
 }
 
-fn run(test: &Test, script: &Script, folder: &Folder) -> Result<Record, Refusal> {
+fn run(test: &Test, script: &Script, folder: &Folder) -> Result<Record, CliError> {
     let Test { settings, program, logging, .. } = test;
     let logs = folder.file("node-logs");
     let files = folder.file(output::NODE_FILES);
-    let unwritable = |error| Refusal::broken(format_args!("{}: {error}", folder.path().display()));
+    let unwritable = |error| CliError::internal(format_args!("{}: {error}", folder.path().display()));
     fs::create_dir(&files).map_err(unwritable)?;
     let mut live =
         Live::new(&logs, &settings.nodes, *logging, signals::stop_on_signal()).map_err(unwritable)?;
@@ -256,5 +256,5 @@ fn run(test: &Test, script: &Script, folder: &Folder) -> Result<Record, Refusal>
     // Remove the nodes' working directory if it is empty.
     let _ = fs::remove_dir(&files);
     live.finish().map_err(unwritable)?;
-    record.map_err(Refusal::broken)
+    record.map_err(CliError::internal)
 }

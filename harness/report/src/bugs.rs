@@ -6,7 +6,7 @@
 pub use hooks::bugs::KnownBug;
 use hooks::bugs::{cache, event_store, kv, raft};
 
-use crate::exit::Refusal;
+use crate::exit::CliError;
 use crate::flags::unknown;
 
 /// The systems that have switchable bugs.
@@ -71,19 +71,19 @@ pub fn of_groups() -> impl Iterator<Item = KnownBug> {
 }
 
 /// Looks up bugs of `system` by name or number, and returns their canonical names.
-pub fn named(flag: &str, system: &str, asked: &[String]) -> Result<Vec<String>, Refusal> {
+pub fn named(flag: &str, system: &str, asked: &[String]) -> Result<Vec<String>, CliError> {
     if asked.is_empty() {
         return Ok(Vec::new());
     }
     if SYSTEMS.contains(&system) && !cfg!(feature = "bugs") {
-        return Err(Refusal::wrong(format_args!(
+        return Err(CliError::usage(format_args!(
             "{flag}: this build has no bugs to enable (it lacks the feature `bugs`)"
         )));
     }
     let known = of(system);
     if known.is_empty() {
         let with = SYSTEMS.join(", ");
-        return Err(Refusal::wrong(format_args!(
+        return Err(CliError::usage(format_args!(
             "{flag} {}: {system} has no bugs to enable; systems with known bugs: {with}",
             asked[0]
         )));
@@ -92,7 +92,7 @@ pub fn named(flag: &str, system: &str, asked: &[String]) -> Result<Vec<String>, 
 }
 
 /// Looks up bugs in `known` by name or number, and returns their canonical names.
-pub fn among(flag: &str, known: &[KnownBug], asked: &[String]) -> Result<Vec<&'static str>, Refusal> {
+pub fn among(flag: &str, known: &[KnownBug], asked: &[String]) -> Result<Vec<&'static str>, CliError> {
     let find = |asked: &String| {
         KnownBug::find(known, asked).map(|bug| bug.name).map_err(|_| {
             let names: Vec<&str> = known.iter().map(|bug| bug.name).collect();
@@ -103,10 +103,10 @@ pub fn among(flag: &str, known: &[KnownBug], asked: &[String]) -> Result<Vec<&'s
 }
 
 /// Looks up Raft bugs by name or number.
-pub fn of_raft(flag: &str, asked: &[String]) -> Result<Vec<raft::Bug>, Refusal> {
+pub fn of_raft(flag: &str, asked: &[String]) -> Result<Vec<raft::Bug>, CliError> {
     let names = named(flag, "raft", asked)?;
     let of_store = |name| {
-        Refusal::wrong(format_args!(
+        CliError::usage(format_args!(
             "{flag} {name}: only `run`, `sim` and `suite {STORE_SUITE}` support this watch or lease bug"
         ))
     };
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn bug_has_a_name_and_a_number_within_its_system() {
         let of = |system, bug: &str| {
-            named("--bug", system, &[bug.to_owned()]).map_err(|refusal| refusal.why().to_owned())
+            named("--bug", system, &[bug.to_owned()]).map_err(|error| error.why().to_owned())
         };
         let first = raft::Bug::ALL[0];
         assert_eq!(of("raft", first.name()), Ok(vec![first.name().to_owned()]));

@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use crate::{FolderError, RecordError, Verdict, render};
 
 /// The exit code if the harness or the machine failed.
-pub const BROKEN: u8 = 255;
+pub const INTERNAL: u8 = 255;
 
 /// The outcome of a command, which determines the process's exit code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,9 +27,9 @@ pub enum Exit {
     /// The verdict is unknown: the test was inconclusive.
     Unknown,
     /// Wrong arguments or input.
-    Wrong,
+    Usage,
     /// The harness or the machine failed.
-    Broken,
+    Internal,
 }
 
 impl Exit {
@@ -40,8 +40,8 @@ impl Exit {
             Exit::Valid => 0,
             Exit::Unknown => 1,
             Exit::Invalid => 2,
-            Exit::Wrong => 3,
-            Exit::Broken => 4,
+            Exit::Usage => 3,
+            Exit::Internal => 4,
         };
         if weight(other) > weight(self) { other } else { self }
     }
@@ -63,8 +63,8 @@ impl From<Exit> for ExitCode {
             Exit::Valid => 0,
             Exit::Invalid => 1,
             Exit::Unknown => 2,
-            Exit::Wrong => 254,
-            Exit::Broken => BROKEN,
+            Exit::Usage => 254,
+            Exit::Internal => INTERNAL,
         })
     }
 }
@@ -72,25 +72,25 @@ impl From<Exit> for ExitCode {
 /// An error message with an exit code. It ends the command, or only the current file if the command processes
 /// several.
 #[derive(Debug)]
-pub struct Refusal {
+pub struct CliError {
     exit: Exit,
     why: String,
 }
 
-impl Refusal {
+impl CliError {
     /// Creates an error for invalid arguments or input (exit code 254).
-    pub fn wrong(why: impl Display) -> Refusal {
-        Refusal { exit: Exit::Wrong, why: why.to_string() }
+    pub fn usage(why: impl Display) -> CliError {
+        CliError { exit: Exit::Usage, why: why.to_string() }
     }
 
     /// Creates an error for a failure of the harness or the machine (exit code 255).
-    pub fn broken(why: impl Display) -> Refusal {
-        Refusal { exit: Exit::Broken, why: why.to_string() }
+    pub fn internal(why: impl Display) -> CliError {
+        CliError { exit: Exit::Internal, why: why.to_string() }
     }
 
     /// Whether arguments or input are to blame.
-    pub fn is_wrong(&self) -> bool {
-        self.exit == Exit::Wrong
+    pub fn is_usage(&self) -> bool {
+        self.exit == Exit::Usage
     }
 
     /// The message.
@@ -99,7 +99,7 @@ impl Refusal {
     }
 
     /// Prints the message to standard error, and returns the exit code.
-    pub fn tell(self) -> Exit {
+    pub fn print(self) -> Exit {
         // Indent continuation lines, such as a node's output, so that they can't be mistaken for the
         // harness's own.
         let why = render::without_controls(&self.why).replace('\n', "\n  ");
@@ -109,23 +109,23 @@ impl Refusal {
     }
 
     /// Prints the message to standard error, and with `json` also as an object to standard output.
-    pub fn tell_all(self, json: bool) -> Exit {
+    pub fn print_all(self, json: bool) -> Exit {
         if json {
             print_error(&self.why);
         }
-        self.tell()
+        self.print()
     }
 }
 
-impl From<RecordError> for Refusal {
-    fn from(error: RecordError) -> Refusal {
-        Refusal::wrong(error)
+impl From<RecordError> for CliError {
+    fn from(error: RecordError) -> CliError {
+        CliError::usage(error)
     }
 }
 
-impl From<FolderError> for Refusal {
-    fn from(error: FolderError) -> Refusal {
-        if error.is_user_error { Refusal::wrong(error) } else { Refusal::broken(error) }
+impl From<FolderError> for CliError {
+    fn from(error: FolderError) -> CliError {
+        if error.is_user_error { CliError::usage(error) } else { CliError::internal(error) }
     }
 }
 
@@ -147,5 +147,5 @@ pub fn of_clap(error: &clap::Error, json: bool) -> Exit {
         let why: Vec<&str> = text.lines().take_while(|line| !line.starts_with("Usage:")).collect();
         print_error(why.join("\n").trim().trim_start_matches("error: "));
     }
-    Exit::Wrong
+    Exit::Usage
 }

@@ -7,7 +7,7 @@ use itertools::Itertools as _;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use crate::exit::Refusal;
+use crate::exit::CliError;
 
 /// Returns the flags that are set, keyed by long name. Null, false and empty list values are omitted.
 pub fn given_flags(flags: &impl Serialize) -> Map<String, Value> {
@@ -37,13 +37,13 @@ pub fn changed_flags<A: Args + Serialize>(args: &A) -> Vec<String> {
 }
 
 /// Checks the flags of a loaded case against the limits that the command line enforces.
-pub fn check_values<A: Args + Serialize>(args: &A) -> Result<(), Refusal> {
+pub fn check_values<A: Args + Serialize>(args: &A) -> Result<(), CliError> {
     let command = A::augment_args(Command::new("").no_binary_name(true));
     match command.try_get_matches_from(changed_flags(args)) {
         Err(error) if error.kind() == clap::error::ErrorKind::ValueValidation => {
             let message = error.to_string();
             let why = message.lines().next().unwrap_or_default().trim_start_matches("error: ");
-            Err(Refusal::wrong(format_args!("the saved case is damaged: {why}")))
+            Err(CliError::usage(format_args!("the saved case is damaged: {why}")))
         }
         // Ignore missing or conflicting arguments, because `recheck` supplies and combines flags itself.
         _ => Ok(()),

@@ -8,19 +8,19 @@ use std::time::Duration;
 use nemesis::{DurationError, parse_duration};
 use strsim::sorensen_dice;
 
-use crate::exit::Refusal;
+use crate::exit::CliError;
 use crate::overwrite::may_replace;
 
 /// The longest time limit: 30 days.
 pub const LONGEST: Duration = Duration::from_hours(30 * 24);
 
 /// Returns the error for an unknown name. It suggests a similar name, or else lists the known ones.
-pub fn unknown(flag: &str, what: &str, name: &str, known: &[impl AsRef<str>]) -> Refusal {
+pub fn unknown(flag: &str, what: &str, name: &str, known: &[impl AsRef<str>]) -> CliError {
     let mut hint = did_you_mean(name, known);
     if hint.is_empty() {
         hint = format!("; known: {}", known.iter().map(AsRef::as_ref).collect::<Vec<_>>().join(", "));
     }
-    Refusal::wrong(format_args!("{flag}: unknown {what} `{name}`{hint}"))
+    CliError::usage(format_args!("{flag}: unknown {what} `{name}`{hint}"))
 }
 
 /// Returns `; did you mean …?` with the most similar known name, or an empty string if none shares at least
@@ -36,8 +36,8 @@ pub fn did_you_mean(name: &str, known: &[impl AsRef<str>]) -> String {
 }
 
 /// Returns a `map_err` adapter that creates a usage error prefixed with `flag`.
-pub fn of<E: Display>(flag: &str) -> impl Fn(E) -> Refusal {
-    move |error| Refusal::wrong(format_args!("{flag}: {error}"))
+pub fn of<E: Display>(flag: &str) -> impl Fn(E) -> CliError {
+    move |error| CliError::usage(format_args!("{flag}: {error}"))
 }
 
 /// Parses a number of seconds such as `10`, or a duration such as `500ms` or `1m30s`, into seconds.
@@ -56,51 +56,51 @@ pub fn in_seconds(text: &str) -> Result<f64, String> {
 }
 
 /// Converts a flag's value in seconds to a `Duration`. Rejects a value that isn't positive or exceeds `most`.
-pub fn seconds(flag: &str, value: f64, most: Duration) -> Result<Duration, Refusal> {
+pub fn seconds(flag: &str, value: f64, most: Duration) -> Result<Duration, CliError> {
     if value > most.as_secs_f64() {
         let most = most.as_secs();
-        return Err(Refusal::wrong(format_args!("{flag} {value:?}: must be at most {most} s")));
+        return Err(CliError::usage(format_args!("{flag} {value:?}: must be at most {most} s")));
     }
     match Duration::try_from_secs_f64(value) {
         Ok(duration) if !duration.is_zero() => Ok(duration),
-        _ => Err(Refusal::wrong(format_args!("{flag} {value:?}: expected more than 0 seconds"))),
+        _ => Err(CliError::usage(format_args!("{flag} {value:?}: expected more than 0 seconds"))),
     }
 }
 
 /// Checks that a directory exists or can be created, and is writable. Call this before a long run starts.
-pub fn writable_folder(flag: &str, folder: &Path) -> Result<(), Refusal> {
-    let wrong = |why: &dyn Display| Refusal::wrong(format_args!("{flag} {}: {why}", folder.display()));
-    let absolute = std::path::absolute(folder).map_err(|error| wrong(&error))?;
+pub fn writable_folder(flag: &str, folder: &Path) -> Result<(), CliError> {
+    let usage_error = |why: &dyn Display| CliError::usage(format_args!("{flag} {}: {why}", folder.display()));
+    let absolute = std::path::absolute(folder).map_err(|error| usage_error(&error))?;
     let there = absolute.ancestors().find(|part| part.exists()).unwrap_or(&absolute);
     if !there.is_dir() {
-        return Err(wrong(&format_args!("{} is not a directory", there.display())));
+        return Err(usage_error(&format_args!("{} is not a directory", there.display())));
     }
     // Test write access with an unnamed file, which disappears when it is closed.
     match tempfile::tempfile_in(there) {
         Ok(_) => Ok(()),
-        Err(error) => Err(wrong(&format_args!("cannot write to {}: {error}", there.display()))),
+        Err(error) => Err(usage_error(&format_args!("cannot write to {}: {error}", there.display()))),
     }
 }
 
 /// Checks that a file can be created or replaced.
-pub fn writable_file(flag: &str, file: &Path) -> Result<(), Refusal> {
-    let wrong = |why: &dyn Display| Refusal::wrong(format_args!("{flag} {}: {why}", file.display()));
+pub fn writable_file(flag: &str, file: &Path) -> Result<(), CliError> {
+    let usage_error = |why: &dyn Display| CliError::usage(format_args!("{flag} {}: {why}", file.display()));
     if file.exists() {
         // Test write access by opening for append, which doesn't change the file.
-        fs::OpenOptions::new().append(true).open(file).map_err(|error| wrong(&error))?;
+        fs::OpenOptions::new().append(true).open(file).map_err(|error| usage_error(&error))?;
         return match may_replace(file) {
             Ok(true) => Ok(()),
-            Ok(false) => {
-                Err(wrong(&"this file exists and was not written by the harness; choose a different name"))
-            }
-            Err(error) => Err(wrong(&error)),
+            Ok(false) => Err(usage_error(
+                &"this file exists and was not written by the harness; choose a different name",
+            )),
+            Err(error) => Err(usage_error(&error)),
         };
     }
-    let absolute = std::path::absolute(file).map_err(|error| wrong(&error))?;
+    let absolute = std::path::absolute(file).map_err(|error| usage_error(&error))?;
     match absolute.parent() {
         Some(folder) if folder.is_dir() => writable_folder(flag, folder),
-        Some(folder) => Err(wrong(&format_args!("the directory {} does not exist", folder.display()))),
-        None => Err(wrong(&"not a file")),
+        Some(folder) => Err(usage_error(&format_args!("the directory {} does not exist", folder.display()))),
+        None => Err(usage_error(&"not a file")),
     }
 }
 
@@ -154,7 +154,7 @@ mod tests {
             (1e99, "--budget 1e99: must be at most 3600 s"),
             (f64::INFINITY, "--budget inf: must be at most 3600 s"),
         ] {
-            assert_eq!(of(value).err().map(|refusal| refusal.why().to_owned()).as_deref(), Some(said));
+            assert_eq!(of(value).err().map(|error| error.why().to_owned()).as_deref(), Some(said));
         }
     }
 

@@ -23,7 +23,7 @@ pub async fn on_signal(stop: impl FnOnce()) {
     asked().await;
     stop();
     asked().await;
-    std::process::exit(exit::BROKEN.into());
+    std::process::exit(exit::INTERNAL.into());
 }
 
 /// Whether [`stop_on_signal`] has seen a signal.

@@ -171,8 +171,8 @@ impl Machine {
                 network.cut(from, to, if resets { Cut::Reset } else { Cut::Hold });
             }
             Request::Restore { from, to } => {
-                let Stopped { refused, held, bytes, .. } = network.restore(from, to);
-                return json!([refused, held, bytes]);
+                let Stopped { rejected, held, bytes, .. } = network.restore(from, to);
+                return json!([rejected, held, bytes]);
             }
             Request::Traffic => {
                 let describe = |(from, to, time)| {

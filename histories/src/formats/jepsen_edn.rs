@@ -410,8 +410,8 @@ fn number_named(name: &str) -> Option<Edn> {
 /// `value` is `raw.value` converted to EDN. It is not used for transactions, which need their own conversion,
 /// or for client reads without a result, whose value is nil.
 fn write(raw: &RawLine, value: Edn) -> Vec<u8> {
-    let refused = raw.kind == Type::Ok && returned_false(&raw.f, raw.result.as_ref());
-    let kind = if refused { Type::Fail } else { raw.kind };
+    let rejected = raw.kind == Type::Ok && returned_false(&raw.f, raw.result.as_ref());
+    let kind = if rejected { Type::Fail } else { raw.kind };
     let (value, asked) = if txn::is_txn(&raw.f, &raw.value) {
         (micro_ops(&raw.value), None)
     } else if raw.f == "read" && raw.kind != Type::Ok && raw.process != Actor::Nemesis {

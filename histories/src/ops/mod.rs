@@ -81,7 +81,7 @@ pub trait Operation: Sized + Clone {
 
     /// True if the result means that the system rejected the op, like a compare-and-set that found a
     /// different value. By default, this holds for a write that returned `false`.
-    fn is_refused(&self, ret: &Self::Ret) -> bool {
+    fn is_rejected(&self, ret: &Self::Ret) -> bool {
         self.is_write() && self.answer(ret).result == Some(Value::Bool(false))
     }
 }

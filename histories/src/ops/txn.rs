@@ -74,7 +74,7 @@ impl Operation for Txn {
         self.0.iter().any(|step| matches!(step, MicroOp::Read(_)))
     }
 
-    fn is_refused(&self, _: &TxnRead) -> bool {
+    fn is_rejected(&self, _: &TxnRead) -> bool {
         false
     }
 
@@ -111,9 +111,9 @@ impl Txn {
         match result {
             None => {}
             Some(result) if only_confirms(result) => {}
-            Some(refusal @ Value::Bool(false)) => {
+            Some(rejection @ Value::Bool(false)) => {
                 let expected = "absent or true (a transaction that did not commit ends with `fail`)";
-                return Err(bad("result", expected, refusal));
+                return Err(bad("result", expected, rejection));
             }
             Some(copy) if steps.is_ok() && Steps::of(copy) == steps => {}
             Some(other) => {

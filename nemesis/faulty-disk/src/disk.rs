@@ -57,7 +57,7 @@ pub struct Counts {
     /// The number of syncs that a fault delayed.
     pub slowed: u64,
     /// The number of calls that failed because of a disk-full fault.
-    pub refused: u64,
+    pub rejected: u64,
     /// The number of syncs that failed.
     pub failed_syncs: u64,
     /// The number of bytes that the failed syncs should have made durable.

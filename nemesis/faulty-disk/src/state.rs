@@ -319,7 +319,7 @@ impl State {
         needs_block: impl FnOnce(&FileSystem) -> bool,
     ) -> Result<(), Errno> {
         if self.faults.is_full && needs_block(&self.files) {
-            self.counts.refused += 1;
+            self.counts.rejected += 1;
             return Err(Errno::ENOSPC);
         }
         Ok(())

@@ -122,7 +122,7 @@ impl Wire {
         let counts = LinkCounts { bytes, ..LinkCounts::default() };
         match how {
             Sever::Hold => LinkCounts { held: connections.len() as u64, ..counts },
-            Sever::Cut => LinkCounts { refused: connections.len() as u64, ..counts },
+            Sever::Cut => LinkCounts { rejected: connections.len() as u64, ..counts },
         }
     }
 

@@ -127,7 +127,7 @@ fn cut_resets_open_connections_and_rejects_new_ones(network: &Network, _: &Path)
     network.partition(&both_ways(), Sever::Cut).unwrap();
     assert_eq!(error(open), ErrorKind::ConnectionReset);
     assert_eq!(connect(network).unwrap_err().kind(), ErrorKind::ConnectionRefused);
-    assert!(network.heal_partition(&both_ways()).unwrap()[&Link::new(N1, N2)].refused > 0);
+    assert!(network.heal_partition(&both_ways()).unwrap()[&Link::new(N1, N2)].rejected > 0);
     network
         .disturb(&both_ways(), &LinkConditions { reset: Some(Span(0)), ..LinkConditions::default() })
         .unwrap();

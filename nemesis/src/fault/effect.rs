@@ -78,8 +78,8 @@ pub(super) fn partition(&Observation { fault, healed, .. }: &Observation<'_>) ->
         ));
     }
     let cut = healed.links.values().filter(|counts| counts.had_effect());
-    let (links, refused, bytes) = cut.fold((0_u64, 0_u64, 0_u64), |(links, refused, bytes), counts| {
-        (links + 1, refused + counts.refused, bytes + counts.bytes)
+    let (links, rejected, bytes) = cut.fold((0_u64, 0_u64, 0_u64), |(links, rejected, bytes), counts| {
+        (links + 1, rejected + counts.rejected, bytes + counts.bytes)
     });
     if links == 0 {
         return Effect::NotObserved("no traffic tried to cross the partition".to_owned());
@@ -96,10 +96,10 @@ pub(super) fn partition(&Observation { fault, healed, .. }: &Observation<'_>) ->
         None if links == 1 => "1 link in use was cut".to_owned(),
         None => format!("{links} links in use were cut"),
     }];
-    if refused > 0 {
+    if rejected > 0 {
         facts.push(format!(
-            "{refused} {} refused",
-            if refused == 1 { "connection was" } else { "connections were" }
+            "{rejected} {} refused",
+            if rejected == 1 { "connection was" } else { "connections were" }
         ));
     }
     if bytes > 0 {
@@ -155,7 +155,7 @@ fn killed_process<'a>(injected: &'a Evidence, healed: &Evidence) -> Result<&'a P
     let restarted = |death: &ProcessExit| {
         healed.births.iter().any(|birth| birth.node == death.node && birth.pid != death.pid)
     };
-    let settled = |death: &ProcessExit| restarted(death) || refusal(healed, death.node).is_some();
+    let settled = |death: &ProcessExit| restarted(death) || startup_error(healed, death.node).is_some();
     let mut killed = injected.deaths.iter().filter(|death| death.killed).peekable();
     if killed.peek().is_none() {
         return Err(Effect::NotObserved("no process was killed by it".to_owned()));
@@ -164,14 +164,18 @@ fn killed_process<'a>(injected: &'a Evidence, healed: &Evidence) -> Result<&'a P
     killed.find(|death| settled(death)).ok_or_else(missed)
 }
 
-fn refusal(healed: &Evidence, node: NodeId) -> Option<&str> {
-    healed.refusals.iter().find(|refusal| refusal.node == node).map(|refusal| refusal.words.as_str())
+fn startup_error(healed: &Evidence, node: NodeId) -> Option<&str> {
+    healed
+        .startup_errors
+        .iter()
+        .find(|startup_error| startup_error.node == node)
+        .map(|startup_error| startup_error.words.as_str())
 }
 
 /// Returns a clause that describes why the node failed to restart, or an empty string if it reported no
 /// failure.
-fn refused_start(healed: &Evidence, node: NodeId) -> String {
-    refusal(healed, node).map_or_default(|words| format!(", and refused to start again: {words}"))
+fn failed_start(healed: &Evidence, node: NodeId) -> String {
+    startup_error(healed, node).map_or_default(|words| format!(", and refused to start again: {words}"))
 }
 
 pub(super) fn kill(&Observation { injected, healed, .. }: &Observation<'_>) -> Effect {
@@ -184,7 +188,7 @@ pub(super) fn kill(&Observation { injected, healed, .. }: &Observation<'_>) -> E
     let others = if others.is_empty() { String::new() } else { format!(", and so did {}", others.join(" ")) };
     Effect::Observed(format!(
         "{node} (process {pid}) ended by {status}{others}{}",
-        refused_start(healed, *node)
+        failed_start(healed, *node)
     ))
 }
 
@@ -200,7 +204,7 @@ pub(super) fn restart(&Observation { injected, healed, .. }: &Observation<'_>) -
     };
     Effect::Observed(format!(
         "{node} (process {pid}) stopped when asked to ({status}){}",
-        refused_start(healed, *node)
+        failed_start(healed, *node)
     ))
 }
 
@@ -208,10 +212,10 @@ pub(super) fn restart(&Observation { injected, healed, .. }: &Observation<'_>) -
 /// member must have become a voter.
 pub(super) fn membership(&Observation { fault, injected, healed, .. }: &Observation<'_>) -> Effect {
     let node = fault.nodes().pop_first().expect("a replacement has one node");
-    let Some(Removal { member, led, refused, .. }) = injected.removals.get(&node) else {
+    let Some(Removal { member, led, rejected, .. }) = injected.removals.get(&node) else {
         return Effect::NotObserved(format!("no request to remove {node} was sent"));
     };
-    if let Some(why) = refused {
+    if let Some(why) = rejected {
         return Effect::NotObserved(format!("{node} stayed a member: {why}"));
     }
     let Some(Joining { member: successor, learned, votes, .. }) = healed.joinings.get(&node) else {
@@ -255,7 +259,7 @@ fn loss_effect(injected: &Evidence, healed: &Evidence, how: &str, nothing: &str)
     match injected.lost.iter().find(|(_, loss)| lost(loss)) {
         None => Effect::NotObserved(nothing.to_owned()),
         Some((node, Loss { bytes, names })) => {
-            let after = refused_start(healed, *node);
+            let after = failed_start(healed, *node);
             let amounts =
                 [(*bytes, "byte"), (*names, "file name")].into_iter().filter(|(count, _)| *count > 0);
             let lost = amounts
@@ -273,7 +277,7 @@ pub(super) fn bit_flip(&Observation { injected, healed, .. }: &Observation<'_>) 
     if injected.flipped_bits.is_empty() {
         return Effect::NotObserved("no disk held any data to corrupt".to_owned());
     }
-    let found = |node: &NodeId| refusal(healed, *node).is_some();
+    let found = |node: &NodeId| startup_error(healed, *node).is_some();
     let met = injected
         .flipped_bits
         .iter()
@@ -281,7 +285,7 @@ pub(super) fn bit_flip(&Observation { injected, healed, .. }: &Observation<'_>) 
     let Some((node, flipped_bit)) = met.max_by_key(|(node, _)| found(node)) else {
         return Effect::NotObserved("no flipped bit was read".to_owned());
     };
-    let after = match refusal(healed, *node) {
+    let after = match startup_error(healed, *node) {
         Some(words) => format!("the node detected it and exited: {words}"),
         None => "the node read it and kept running".to_owned(),
     };
@@ -371,7 +375,7 @@ fn disk_effect(
     Effect::Observed(format!(
         "{requests} to the disk of {node} {}{}",
         how(times),
-        refused_start(healed, *node)
+        failed_start(healed, *node)
     ))
 }
 

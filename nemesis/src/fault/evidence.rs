@@ -17,7 +17,8 @@ use crate::span::Span;
 #[serde(deny_unknown_fields)]
 pub struct LinkCounts {
     /// The number of connections that were reset or rejected.
-    pub refused: u64,
+    #[serde(rename = "refused")]
+    pub rejected: u64,
     /// The number of connections that were open at some point while the link was holding traffic.
     pub held: u64,
     /// The number of bytes that the link held back.
@@ -36,7 +37,7 @@ fn is_none(count: &u64) -> bool {
 impl LinkCounts {
     /// True if the cut blocked any traffic. Idle connections don't count.
     pub fn had_effect(&self) -> bool {
-        self.refused > 0 || self.bytes > 0
+        self.rejected > 0 || self.bytes > 0
     }
 }
 
@@ -90,7 +91,7 @@ impl ProcessState {
 /// A node that exited during startup because of the state of its disk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Refusal {
+pub struct StartupError {
     /// The node.
     pub node: NodeId,
     /// The error message that the node reported.
@@ -109,8 +110,8 @@ pub struct Removal {
     /// How long it took until the member was removed, or the removal failed.
     pub took: Span,
     /// Why the member was not removed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub refused: Option<String>,
+    #[serde(rename = "refused", default, skip_serializing_if = "Option::is_none")]
+    pub rejected: Option<String>,
 }
 
 /// The result of adding a new cluster member to replace a removed member.
@@ -250,8 +251,8 @@ pub struct Evidence {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub states: Vec<ProcessState>,
     /// The nodes that failed to restart.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub refusals: Vec<Refusal>,
+    #[serde(rename = "refusals", skip_serializing_if = "Vec::is_empty")]
+    pub startup_errors: Vec<StartupError>,
     /// The removal of members, by node.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub removals: BTreeMap<NodeId, Removal>,

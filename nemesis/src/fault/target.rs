@@ -5,7 +5,7 @@ use std::io;
 
 use crate::fault::evidence::{
     ClockReading, ConnectionCounts, DiskCounts, FlippedBit, Joining, LinkCounts, Loss, PacketCounts,
-    ProcessExit, ProcessStart, ProcessState, Refusal, Removal,
+    ProcessExit, ProcessStart, ProcessState, Removal, StartupError,
 };
 use crate::fault::{LinkConditions, Pace, Sever, Skew};
 use crate::ids::{Link, NodeId, Nodes};
@@ -45,7 +45,7 @@ pub trait Target {
     fn resume(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>>;
 
     /// Returns which of these nodes failed to start on their latest attempt, and why.
-    fn refusals(&mut self, _nodes: &Nodes) -> io::Result<Vec<Refusal>> {
+    fn startup_errors(&mut self, _nodes: &Nodes) -> io::Result<Vec<StartupError>> {
         Ok(Vec::new())
     }
     /// Asks all of these nodes to shut down, and then waits for them to exit. A node that takes too long is

@@ -5,16 +5,16 @@ use std::time::Duration;
 use nemesis::{
     ClockReading, DiskCounts, Effect, Evidence, Fault, FlippedBit, Grudge, Joining, Link, LinkConditions,
     LinkCounts, Loss, Met, NodeId, Nodes, Offsets, Pace, PacketCounts, ProcessExit, ProcessStart,
-    ProcessState, Refusal, Removal, Sever, Shift, Skew, Span, cluster, effect_of,
+    ProcessState, Removal, Sever, Shift, Skew, Span, StartupError, cluster, effect_of,
 };
 
 fn partition() -> Fault {
     Fault::Partition { grudge: Grudge::apart(NodeId(1), &cluster(3)), sever: Sever::Hold }
 }
 
-fn kept(refused: u64, held: u64, bytes: u64) -> Evidence {
+fn kept(rejected: u64, held: u64, bytes: u64) -> Evidence {
     let link = Link::new(NodeId(1), NodeId(2));
-    let counts = LinkCounts { refused, held, bytes, strangers: 0 };
+    let counts = LinkCounts { rejected, held, bytes, strangers: 0 };
     Evidence { links: [(link, counts)].into(), ..Evidence::default() }
 }
 
@@ -104,9 +104,10 @@ fn born() -> Evidence {
     Evidence { births: vec![ProcessStart { node: NodeId(1), pid: 41 }], ..Evidence::default() }
 }
 
-fn refused() -> Evidence {
-    let refusal = Refusal { node: NodeId(1), words: "record 7 does not match its checksum".to_owned() };
-    Evidence { refusals: vec![refusal], ..Evidence::default() }
+fn rejected() -> Evidence {
+    let startup_error =
+        StartupError { node: NodeId(1), words: "record 7 does not match its checksum".to_owned() };
+    Evidence { startup_errors: vec![startup_error], ..Evidence::default() }
 }
 
 fn because(bite: &Effect) -> &str {
@@ -133,7 +134,7 @@ fn missed(fault: &Fault, injected: &Evidence, healed: &Evidence) -> String {
 
 #[test]
 fn kill_counts_if_the_node_fails_to_restart() {
-    let message = bit(&Fault::Kill { nodes: n1() }, &died(), &refused());
+    let message = bit(&Fault::Kill { nodes: n1() }, &died(), &rejected());
     assert_eq!(
         message,
         "n1 (process 40) ended by signal 9, and refused to start again: record 7 does not match its checksum"
@@ -148,7 +149,7 @@ fn restart_needs_an_orderly_shutdown() {
         Evidence { deaths: vec![death], ..Evidence::default() }
     };
     assert_eq!(bit(&restart, &stopped(true), &born()), "n1 (process 40) stopped when asked to (exit 0)");
-    bit(&restart, &stopped(true), &refused());
+    bit(&restart, &stopped(true), &rejected());
     assert_eq!(missed(&restart, &stopped(false), &born()), "no process stopped when it was asked to");
     assert_eq!(
         missed(&restart, &stopped(true), &Evidence::default()),
@@ -168,9 +169,9 @@ fn transfer_needs_another_leader() {
 #[test]
 fn membership_needs_a_removal_and_a_new_voter() {
     let membership = Fault::Membership { node: NodeId(1) };
-    let removed = |led, refused: Option<&str>| {
-        let refused = refused.map(str::to_owned);
-        let removal = Removal { member: "1f".to_owned(), led, took: Span::millis(9), refused };
+    let removed = |led, rejected: Option<&str>| {
+        let rejected = rejected.map(str::to_owned);
+        let removal = Removal { member: "1f".to_owned(), led, took: Span::millis(9), rejected };
         Evidence { removals: [(NodeId(1), removal)].into(), ..Evidence::default() }
     };
     let joined = |learned, votes| {
@@ -201,7 +202,7 @@ fn power_needs_lost_data() {
     let dark = |bytes, names| Evidence { lost: [(NodeId(1), Loss { bytes, names })].into(), ..died() };
     assert_eq!(bit(&power, &dark(120, 0), &born()), "n1 lost 120 bytes in the power failure");
     bit(&power, &dark(0, 1), &born());
-    bit(&power, &dark(1, 0), &refused());
+    bit(&power, &dark(1, 0), &rejected());
     let message = missed(&power, &dark(0, 0), &born());
     assert_eq!(
         message, "no data was lost: every write was synced, or happened to reach the disk",
@@ -228,7 +229,7 @@ fn bit_flip_needs_a_read_or_a_startup_failure() {
     let flip = Fault::BitFlip { nodes: n1() };
     let flipped_bit = FlippedBit { file: "000001.wal".to_owned(), byte: 77, bit: 3 };
     let flipped_bits = || Evidence { flipped_bits: [(NodeId(1), flipped_bit.clone())].into(), ..died() };
-    let message = bit(&flip, &flipped_bits(), &refused());
+    let message = bit(&flip, &flipped_bits(), &rejected());
     assert!(
         message.starts_with("bit 3 of byte 77 of `000001.wal` on n1 was flipped; the node detected it"),
         "{message}"
@@ -339,6 +340,6 @@ fn disk_fault_needs_an_affected_request() {
     assert_eq!(missed(&slow, &none, &counted(0, 9)), "no sync was delayed");
     assert_eq!(missed(&full, &none, &counted(9, 0)), "no write failed because of the full disk");
     assert_eq!(missed(&failed, &none, &counted(9, 0)), "no sync was requested, so none failed");
-    let stays_down = Evidence { refusals: refused().refusals, ..counted(0, 1) };
+    let stays_down = Evidence { startup_errors: rejected().startup_errors, ..counted(0, 1) };
     assert!(bit(&failed, &none, &stays_down).contains("and refused to start again: record 7"));
 }

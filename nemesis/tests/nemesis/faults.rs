@@ -5,8 +5,8 @@ use std::io;
 
 use nemesis::{
     ClockReading, DiskCounts, DiskFault, Fault, FlippedBit, Grudge, Joining, Kind, Link, LinkConditions,
-    LinkCounts, Loss, NodeId, Nodes, Pace, PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal,
-    Removal, RequestFault, Sever, Shift, Skew, Span, Target, cluster,
+    LinkCounts, Loss, NodeId, Nodes, Pace, PacketCounts, ProcessExit, ProcessStart, ProcessState, Removal,
+    RequestFault, Sever, Shift, Skew, Span, StartupError, Target, cluster,
 };
 
 /// The part of the model cluster's state that healing a fault must restore. Disk damage is permanent, so it
@@ -62,9 +62,10 @@ impl Target for Model {
             .map(|node| ProcessStart { node: *node, pid: 2 })
             .collect())
     }
-    fn refusals(&mut self, nodes: &Nodes) -> io::Result<Vec<Refusal>> {
-        let refusal = |node: &NodeId| Refusal { node: *node, words: "a checksum does not match".to_owned() };
-        Ok(nodes.intersection(&self.disks.flipped_bits).map(refusal).collect())
+    fn startup_errors(&mut self, nodes: &Nodes) -> io::Result<Vec<StartupError>> {
+        let startup_error =
+            |node: &NodeId| StartupError { node: *node, words: "a checksum does not match".to_owned() };
+        Ok(nodes.intersection(&self.disks.flipped_bits).map(startup_error).collect())
     }
     fn stop(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessExit>> {
         self.calls.push("stop");
@@ -76,7 +77,7 @@ impl Target for Model {
     fn remove(&mut self, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
         self.calls.push("remove");
         self.state.empty.insert(node);
-        let removal = Removal { member: "1".to_owned(), led: true, took: Span::millis(3), refused: None };
+        let removal = Removal { member: "1".to_owned(), led: true, took: Span::millis(3), rejected: None };
         Ok((removal, Vec::new()))
     }
     fn join(&mut self, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
@@ -298,7 +299,7 @@ fn startup_failure_is_evidence() {
     let healed = flip.heal(&mut model).unwrap();
     assert_eq!(injected.flipped_bits.len(), 2);
     assert!(healed.births.is_empty());
-    assert_eq!(healed.refusals[0].words, "a checksum does not match");
+    assert_eq!(healed.startup_errors[0].words, "a checksum does not match");
     let json = serde_json::to_value(&healed).unwrap();
     assert_eq!(json["refusals"][1]["node"], "n2");
     assert_eq!(serde_json::from_value::<nemesis::Evidence>(json).unwrap(), healed);
@@ -369,9 +370,9 @@ impl Target for Bare {
 #[test]
 fn unsupported_fault_is_an_error() {
     for (fault, _) in faults() {
-        let refused = fault.inject(&mut Bare).err().map(|error| error.kind());
+        let rejected = fault.inject(&mut Bare).err().map(|error| error.kind());
         let basic = [Kind::Partition, Kind::Kill, Kind::Pause].contains(&fault.kind());
         let expected = (!basic).then_some(io::ErrorKind::Unsupported);
-        assert_eq!(refused, expected, "{fault}");
+        assert_eq!(rejected, expected, "{fault}");
     }
 }

@@ -54,7 +54,7 @@ pub enum Error {
     },
     /// The server rejected the request.
     #[error("the Toxiproxy server at {url} rejected {request}: {message} (status {status})")]
-    Refused {
+    Rejected {
         /// The server.
         url: String,
         /// The method and the path.
@@ -240,7 +240,7 @@ impl Client {
         let late = || no_answer(format!("it took more than {} s", TIMEOUT.as_secs()));
         let (status, body) = timeout(TIMEOUT, exchange).await.map_err(|_| late())??;
         let reply = Reply { url, request: name, body };
-        if status.is_success() { Ok(reply) } else { Err(reply.refused(status)) }
+        if status.is_success() { Ok(reply) } else { Err(reply.rejected(status)) }
     }
 }
 
@@ -261,19 +261,19 @@ impl Reply {
     }
 
     /// Converts an error response. Upstream Toxiproxy sends most errors as JSON, but some as plain text.
-    fn refused(self, status: StatusCode) -> Error {
+    fn rejected(self, status: StatusCode) -> Error {
         #[derive(Deserialize)]
-        struct Refused {
+        struct ErrorBody {
             error: String,
         }
         let message = match serde_json::from_slice(&self.body) {
-            Ok(Refused { error }) => error,
+            Ok(ErrorBody { error }) => error,
             Err(_) if self.body.is_empty() => {
                 status.canonical_reason().unwrap_or("no reason given").to_owned()
             }
             Err(_) => self.quote(),
         };
-        Error::Refused { url: self.url, request: self.request, status: status.as_u16(), message }
+        Error::Rejected { url: self.url, request: self.request, status: status.as_u16(), message }
     }
 
     fn quote(&self) -> String {

@@ -2,7 +2,7 @@
 
 /// The reason for rejecting a request. Its message is the `error` field of the response.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum ApiError {
     /// The body is not JSON, or a field has the wrong type.
     #[error("bad request body: {0}")]
     BadBody(String),
@@ -35,18 +35,18 @@ pub enum Refusal {
     Limit(String),
 }
 
-impl Refusal {
+impl ApiError {
     /// The HTTP status code.
     pub(crate) fn status(&self) -> u16 {
         match self {
-            Refusal::BadBody(_)
-            | Refusal::MissingField(_)
-            | Refusal::InvalidStream
-            | Refusal::InvalidToxicType
-            | Refusal::Limit(_) => 400,
-            Refusal::ProxyNotFound | Refusal::ToxicNotFound => 404,
-            Refusal::ProxyExists | Refusal::ToxicExists => 409,
-            Refusal::Listen(_) => 500,
+            ApiError::BadBody(_)
+            | ApiError::MissingField(_)
+            | ApiError::InvalidStream
+            | ApiError::InvalidToxicType
+            | ApiError::Limit(_) => 400,
+            ApiError::ProxyNotFound | ApiError::ToxicNotFound => 404,
+            ApiError::ProxyExists | ApiError::ToxicExists => 409,
+            ApiError::Listen(_) => 500,
         }
     }
 }

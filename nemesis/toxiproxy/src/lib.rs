@@ -16,5 +16,5 @@ mod server;
 pub mod types;
 
 pub use client::Client;
-pub use error::Refusal;
+pub use error::ApiError;
 pub use server::Server;

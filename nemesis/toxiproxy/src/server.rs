@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tokio::net::{TcpListener, ToSocketAddrs};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::types::Proxy;
 use proxies::Proxies;
 
@@ -49,7 +49,7 @@ impl Server {
     }
 
     /// Creates proxies from a JSON array, like `POST /populate`. Stops at the first failure.
-    pub async fn populate(&self, json: &[u8]) -> Result<Vec<Proxy>, Refusal> {
+    pub async fn populate(&self, json: &[u8]) -> Result<Vec<Proxy>, ApiError> {
         let (proxies, failed) = self.proxies.populate(requests::read(json)).await;
         failed.map_or(Ok(proxies), Err)
     }

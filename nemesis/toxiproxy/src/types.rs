@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::error::Refusal;
+use crate::error::ApiError;
 
 /// A proxy, which forwards connections from one address to another.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -52,10 +52,10 @@ impl Stream {
         }
     }
 
-    fn named(name: &str) -> Result<Stream, Refusal> {
+    fn named(name: &str) -> Result<Stream, ApiError> {
         let all = [Stream::Upstream, Stream::Downstream];
         let found = all.into_iter().find(|stream| name.eq_ignore_ascii_case(stream.name()));
-        found.ok_or(Refusal::InvalidStream)
+        found.ok_or(ApiError::InvalidStream)
     }
 }
 
@@ -158,12 +158,12 @@ impl Attributes {
         }
     }
 
-    fn from_json(kind: String, settings: Map<String, Value>) -> Result<Attributes, Refusal> {
+    fn from_json(kind: String, settings: Map<String, Value>) -> Result<Attributes, ApiError> {
         if !TYPES.contains(&kind.as_str()) {
-            return Err(Refusal::InvalidToxicType);
+            return Err(ApiError::InvalidToxicType);
         }
         let named = Map::from_iter([(kind, Value::Object(settings))]);
-        serde_json::from_value(Value::Object(named)).map_err(|error| Refusal::BadBody(error.to_string()))
+        serde_json::from_value(Value::Object(named)).map_err(|error| ApiError::BadBody(error.to_string()))
     }
 }
 
@@ -191,9 +191,9 @@ impl From<Toxic> for ToxicFields {
 }
 
 impl TryFrom<ToxicFields> for Toxic {
-    type Error = Refusal;
+    type Error = ApiError;
 
-    fn try_from(fields: ToxicFields) -> Result<Toxic, Refusal> {
+    fn try_from(fields: ToxicFields) -> Result<Toxic, ApiError> {
         let stream = fields.stream.as_deref().map_or(Ok(Stream::Downstream), Stream::named)?;
         let kind = fields.r#type.unwrap_or_default();
         let mut toxic =
@@ -208,7 +208,7 @@ impl TryFrom<ToxicFields> for Toxic {
 
 impl Toxic {
     /// Returns a copy with the request's attributes and toxicity. The other fields are immutable.
-    pub(crate) fn updated(&self, fields: ToxicFields) -> Result<Toxic, Refusal> {
+    pub(crate) fn updated(&self, fields: ToxicFields) -> Result<Toxic, ApiError> {
         let (kind, mut settings) = self.attributes.to_json();
         settings.extend(fields.attributes.unwrap_or_default());
         Ok(Toxic {
@@ -257,7 +257,7 @@ mod tests {
         assert_eq!(read(json!({ "type": "rust" })).unwrap_err(), "invalid toxic type");
         assert_eq!(read(json!({})).unwrap_err(), "invalid toxic type");
         let stream = json!({ "type": "latency", "stream": "sideways" });
-        assert_eq!(read(stream).unwrap_err(), Refusal::InvalidStream.to_string());
+        assert_eq!(read(stream).unwrap_err(), ApiError::InvalidStream.to_string());
         let text = json!({ "type": "latency", "attributes": { "latency": "long" } });
         assert!(read(text).unwrap_err().starts_with("bad request body: "));
     }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use cache::map::{Incarnation, Map, Proposal, Shard};
 use cache::placement::Strategy;
 use cache::policy::{Policy, REPLY_TIMEOUT, ShutdownStatus};
-use cache::replication::{Fault, Frame, Hello, Node, Refusal, Refused};
+use cache::replication::{AdmissionError, Fault, Frame, Hello, MessageError, Node};
 use cache::reply::Counts;
 use cache::timers::Timers;
 use cache::{Millis, Store};
@@ -71,7 +71,7 @@ pub(crate) struct Cluster {
     pub(crate) announces_tls: bool,
     /// True once a peer's wrong password has been logged. It is only logged once, because the peer retries
     /// ten times per second.
-    has_refused_password: bool,
+    has_rejected_password: bool,
     clock: Clock,
     started: Mono,
     outgoing: BTreeMap<NodeId, Outgoing>,
@@ -167,7 +167,7 @@ impl Cluster {
             name: plan.place.members.token().to_owned(),
             security: plan.security.clone(),
             announces_tls,
-            has_refused_password: false,
+            has_rejected_password: false,
             started: clock.now().mono,
             clock,
             outgoing: BTreeMap::new(),
@@ -236,17 +236,17 @@ impl Cluster {
     }
 
     /// Returns `Ok` if the feature is enabled in the cluster. Otherwise, asks Raft to enable it, and returns
-    /// `Refusal::Later` or the error of a recent attempt.
-    pub(crate) fn require(&mut self, feature: Feature) -> Result<(), Refusal> {
+    /// `AdmissionError::Later` or the error of a recent attempt.
+    pub(crate) fn require(&mut self, feature: Feature) -> Result<(), AdmissionError> {
         if feature.is_enabled(self.node.map()) {
             return Ok(());
         }
         if self.is_starting() {
-            return Err(Refusal::Later);
+            return Err(AdmissionError::Later);
         }
         let now = self.now();
         Err(self.activations[feature as usize]
-            .refusal(now, || self.control.requests.try_send(Request::Enable(feature)).is_ok()))
+            .rejection(now, || self.control.requests.try_send(Request::Enable(feature)).is_ok()))
     }
 
     /// Sends a published message to the other nodes.
@@ -576,7 +576,7 @@ impl Cluster {
                         continue;
                     }
                     Err(why) if why.kind() == ErrorKind::PermissionDenied => {
-                        if !mem::replace(&mut self.has_refused_password, true) {
+                        if !mem::replace(&mut self.has_rejected_password, true) {
                             let address = incoming.stream.socket().peer_addr().ok();
                             tracing::warn!(?address, %why, "stream rejected; further rejections are not logged");
                         }
@@ -605,11 +605,11 @@ impl Cluster {
             }
             match self.node.receive_frame(from, incarnation, message) {
                 Ok(()) => {}
-                Err(Refused::Missing(why)) => {
+                Err(MessageError::Missing(why)) => {
                     tracing::warn!(%why, "a stream is restarting");
                     return Ok(Processed::End);
                 }
-                Err(Refused::Fault(fault)) => return Err(fault),
+                Err(MessageError::Fault(fault)) => return Err(fault),
             }
         }
     }

@@ -303,7 +303,7 @@ async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<S
                 // The map was already in the requested state.
                 _ => return Ok(DONE.to_owned()),
             },
-            Ok(refused) if let Some(advice) = handle.needs_upgrade(&refused) => {
+            Ok(rejected) if let Some(advice) = handle.needs_upgrade(&rejected) => {
                 return Err(format!("ERR {advice}"));
             }
             Ok(Outcome::Failed(why)) => format!("CLUSTERDOWN {why}"),

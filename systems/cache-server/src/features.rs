@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cache::command::table::{self, Spec};
 use cache::map::{Machine, Map};
-use cache::replication::Refusal;
+use cache::replication::AdmissionError;
 use node::Handle;
 use replica::Outcome;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -110,15 +110,15 @@ pub(crate) enum Activation {
 impl Activation {
     /// Returns the response to a request that needs the disabled feature: a recent error, or `Later` to make
     /// the request wait. If a new attempt is due, calls `propose`, which returns true if it started one.
-    pub(crate) fn refusal(&mut self, now: Duration, propose: impl FnOnce() -> bool) -> Refusal {
+    pub(crate) fn rejection(&mut self, now: Duration, propose: impl FnOnce() -> bool) -> AdmissionError {
         match self {
             Activation::Failed { error, at } if now.saturating_sub(*at) < ERROR_LIFETIME => {
-                return Refusal::Error(error.clone());
+                return AdmissionError::Error(error.clone());
             }
             Activation::Proposed => {}
             _ => *self = if propose() { Activation::Proposed } else { Activation::Idle },
         }
-        Refusal::Later
+        AdmissionError::Later
     }
 }
 

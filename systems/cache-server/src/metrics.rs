@@ -96,14 +96,14 @@ impl Metrics {
     /// The health and the metrics, for the HTTP endpoints.
     pub(crate) fn read(&self) -> More {
         let values = self.0.each_ref().map(|figure| figure.load(Ordering::Relaxed));
-        let illness = match values {
+        let health_error = match values {
             [0, ..] => Some("the cluster does not know this process yet".to_owned()),
             [_, 0, 0, ..] => None,
             [_, 0, unserved, ..] => Some(format!("no node serves {unserved} shards")),
             [_, missing, ..] => Some(format!("{missing} shards have no copy here yet")),
         };
         let figures = NAMES.iter().zip(values).map(|((name, help), value)| Figure { name, help, value });
-        More { illness, figures: figures.collect() }
+        More { health_error, figures: figures.collect() }
     }
 }
 
@@ -157,14 +157,14 @@ mod tests {
     #[test]
     fn process_is_healthy_when_it_holds_its_shards() {
         let figures = Metrics::default();
-        assert!(figures.read().illness.is_some());
+        assert!(figures.read().health_error.is_some());
         figures.0[0].store(1, Ordering::Relaxed);
-        assert_eq!(figures.read().illness, None);
+        assert_eq!(figures.read().health_error, None);
         figures.0[1].store(7, Ordering::Relaxed);
-        assert_eq!(figures.read().illness.as_deref(), Some("7 shards have no copy here yet"));
+        assert_eq!(figures.read().health_error.as_deref(), Some("7 shards have no copy here yet"));
         assert_eq!(figures.read().figures[1].value, 7);
         figures.0[1].store(0, Ordering::Relaxed);
         figures.0[2].store(3, Ordering::Relaxed);
-        assert_eq!(figures.read().illness.as_deref(), Some("no node serves 3 shards"));
+        assert_eq!(figures.read().health_error.as_deref(), Some("no node serves 3 shards"));
     }
 }

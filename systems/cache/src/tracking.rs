@@ -416,17 +416,17 @@ fn switched(what: &str) -> String {
 /// Adds prefixes for broadcast mode. Rejects overlapping prefixes, which would invalidate a key twice.
 fn add_prefixes(all: &mut Vec<Bytes>, new: Vec<Bytes>) -> Result<(), String> {
     let overlaps = |one: &Bytes, other: &Bytes| one.starts_with(other) || other.starts_with(one);
-    let refused = |new: &Bytes, which: &str, old: &Bytes| {
+    let rejected = |new: &Bytes, which: &str, old: &Bytes| {
         let (new, old) = (String::from_utf8_lossy(new), String::from_utf8_lossy(old));
         let why = "Prefixes for a single client must not overlap.";
         Err(format!("ERR Prefix '{new}' overlaps with {which} prefix '{old}'. {why}"))
     };
     for (place, prefix) in new.iter().enumerate() {
         if let Some(old) = all.iter().find(|old| overlaps(prefix, old)) {
-            return refused(prefix, "an existing", old);
+            return rejected(prefix, "an existing", old);
         }
         if let Some(other) = new[place + 1..].iter().find(|other| overlaps(prefix, other)) {
-            return refused(prefix, "another provided", other);
+            return rejected(prefix, "another provided", other);
         }
     }
     if new.is_empty() && !all.contains(&Bytes::new()) {

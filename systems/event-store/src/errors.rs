@@ -8,7 +8,7 @@ use std::fmt::Display;
 use bytes::Bytes;
 use events::access::AccessError;
 use events::append::Invalid;
-use events::{Damaged, Expected, Refusal};
+use events::{Damaged, Expected, StoreError};
 use prost::Message;
 use replica::Outcome;
 use tonic::metadata::MetadataValue;
@@ -26,7 +26,7 @@ pub(crate) const LOGIN_REQUIRED: &str = "login-required";
 #[derive(Debug)]
 pub(crate) enum Error {
     /// The store rejected the command. Includes the state that the request expected.
-    Refused(Refusal, Expected),
+    Refused(StoreError, Expected),
     /// The append is invalid, and was not sent to the store.
     Invalid(Invalid),
     /// Access control rejected the request.
@@ -162,8 +162,8 @@ fn access_status(error: AccessError) -> Status {
 impl From<Error> for Status {
     fn from(error: Error) -> Status {
         match error {
-            Error::Refused(Refusal::Deleted(stream), _) => deleted(&stream),
-            Error::Refused(Refusal::Unexpected { stream, last, .. }, expected) => {
+            Error::Refused(StoreError::Deleted(stream), _) => deleted(&stream),
+            Error::Refused(StoreError::Unexpected { stream, last, .. }, expected) => {
                 let stream = String::from_utf8_lossy(&stream).into_owned();
                 let (expected, actual) = (number(expected), last_number(last));
                 // Don't change the format of this message, because clients parse it.
@@ -177,7 +177,7 @@ impl From<Error> for Status {
                 ];
                 exception(Code::FailedPrecondition, "wrong-expected-version", message, more)
             }
-            Error::Refused(Refusal::Malformed(why), _) => Status::internal(format!("the command {why}")),
+            Error::Refused(StoreError::Malformed(why), _) => Status::internal(format!("the command {why}")),
             Error::Invalid(why @ Invalid::Size { most, .. }) => {
                 let more = [("maximum-append-size", most.to_string())];
                 let name = "maximum-append-size-exceeded";
@@ -203,11 +203,11 @@ impl Error {
     /// Converts the error for use inside a batch append response, which has different status codes.
     pub(crate) fn into_part(self) -> shared::Status {
         let (code, details) = match &self {
-            Error::Refused(Refusal::Deleted(stream), _) => {
+            Error::Refused(StoreError::Deleted(stream), _) => {
                 let stream_identifier = Some(StreamIdentifier { stream_name: stream.clone() });
                 (Code::NotFound, packed("StreamDeleted", &StreamDeleted { stream_identifier }))
             }
-            Error::Refused(Refusal::Unexpected { last, .. }, expected) => {
+            Error::Refused(StoreError::Unexpected { last, .. }, expected) => {
                 let details = WrongExpectedVersion {
                     current_stream_revision_option: Some(match last {
                         Some(last) => wrong::CurrentStreamRevisionOption::CurrentStreamRevision(*last),
@@ -239,7 +239,7 @@ impl Error {
             Error::Access(why) if *why != AccessError::InvalidAcl => {
                 (Code::PermissionDenied, packed("AccessDenied", &AccessDenied {}))
             }
-            Error::Refused(Refusal::Malformed(_), _)
+            Error::Refused(StoreError::Malformed(_), _)
             | Error::Invalid(_)
             | Error::Access(_)
             | Error::Request(_) => {

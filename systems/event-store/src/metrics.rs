@@ -15,7 +15,7 @@ pub(crate) enum Metric {
     Subscriptions,
     StoppedProjections,
     Appended,
-    Refused,
+    Rejected,
     Read,
     SecondsAhead,
 }
@@ -73,7 +73,7 @@ impl Figures {
             help: "Event files that a read has found damaged or missing since the start",
             value: damaged as u64,
         });
-        More { illness: None, figures }
+        More { health_error: None, figures }
     }
 
     /// Counts a subscription until the returned value is dropped.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use events::access::Caller;
 use events::append::Invalid;
-use events::{Condition, EventId, Expected, MultiAppend, NewEvent, Refusal, Reply, State, View};
+use events::{Condition, EventId, Expected, MultiAppend, NewEvent, Reply, State, StoreError, View};
 use prost::Message;
 use serde_json::{Map, Value as Json};
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -53,12 +53,12 @@ impl Decoded {
         Ok(())
     }
 
-    /// Lists the violated conditions of an append that the store rejected because of the stream `refused`.
+    /// Lists the violated conditions of an append that the store rejected because of the stream `rejected`.
     ///
-    /// Normally, these are all conditions that fail in `view`. But `refused` may have no failing condition,
+    /// Normally, these are all conditions that fail in `view`. But `rejected` may have no failing condition,
     /// for example because it has changed since the rejection. The result is then a single violation with
     /// `actual_state`, the state that the store reported.
-    fn violations(&self, view: &View, refused: &Bytes, actual_state: i64) -> Vec<violations::Violation> {
+    fn violations(&self, view: &View, rejected: &Bytes, actual_state: i64) -> Vec<violations::Violation> {
         let conditions = || self.append.conditions.iter().enumerate();
         let violation = |index: Option<usize>, stream: &Bytes, actual_state| {
             let expected_state = index.map_or(ANY, |index| self.states[index]);
@@ -67,13 +67,13 @@ impl Decoded {
             violations::Violation { check_index: index.map_or(-1, signed), stream_state }
         };
         let failed = conditions().filter(|(_, (stream, condition))| !condition.holds(view, stream));
-        if failed.clone().any(|(_, (stream, _))| stream == refused) {
+        if failed.clone().any(|(_, (stream, _))| stream == rejected) {
             return failed
                 .map(|(index, (stream, _))| violation(Some(index), stream, number(view.state(stream))))
                 .collect();
         }
-        let index = conditions().position(|(_, (stream, _))| stream == refused);
-        vec![violation(index, refused, actual_state)]
+        let index = conditions().position(|(_, (stream, _))| stream == rejected);
+        vec![violation(index, rejected, actual_state)]
     }
 }
 
@@ -106,10 +106,10 @@ impl Service {
                 let streams = append.streams().into_iter().zip(revisions).map(written).collect();
                 return Ok(Ok(AppendResponse { streams, position: position.cast_signed() }));
             }
-            Ok(Reply::Refused(Refusal::Unexpected { stream, last, .. })) => {
+            Ok(Reply::Refused(StoreError::Unexpected { stream, last, .. })) => {
                 (stream, last.map_or(NO_STREAM, u64::cast_signed))
             }
-            Ok(Reply::Refused(Refusal::Deleted(stream))) => (stream, TOMBSTONED),
+            Ok(Reply::Refused(StoreError::Deleted(stream))) => (stream, TOMBSTONED),
             Ok(other) => {
                 return Err(Status::internal(format!("unexpected response to an append: {other:?}")));
             }

@@ -22,7 +22,7 @@ use events::access::{AuthStore, Caller};
 use events::cursor::{Absent, Begin, Request, Source};
 use events::group::STREAM_PREFIX;
 use events::links::{self, Item};
-use events::{Archive, Cursor, Damaged, Expected, Files, Filter, Refusal, Reply, State, View};
+use events::{Archive, Cursor, Damaged, Expected, Files, Filter, Reply, State, StoreError, View};
 use futures_util::stream::{self, Stream, StreamExt as _};
 use node::Handle;
 use raft::Wall;
@@ -376,7 +376,7 @@ impl Reader {
 fn tombstone(view: &View, source: &Source) -> Option<Error> {
     match source {
         Source::Stream(name) if view.state(name) == State::Tombstoned => {
-            Some(Error::Refused(Refusal::Deleted(name.clone()), Expected::Any))
+            Some(Error::Refused(StoreError::Deleted(name.clone()), Expected::Any))
         }
         _ => None,
     }

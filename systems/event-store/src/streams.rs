@@ -106,7 +106,7 @@ impl Streams for Service {
                     position_option: Some(PositionOption::Position(place(position))),
                 })
             }
-            Err(Error::Refused(events::Refusal::Unexpected { last, .. }, _)) => {
+            Err(Error::Refused(events::StoreError::Unexpected { last, .. }, _)) => {
                 append_resp::Result::WrongExpectedVersion(unexpected(expected, last))
             }
             Err(error) => return Err(self.redirect.apply(error.into()).await),

@@ -14,7 +14,7 @@ use events::append::check_name;
 use events::group::STREAM_PREFIX;
 use events::{
     Append, Archive, Bug, Command, Damaged, Delete, EventId, Expected, Files, Limits, MultiAppend, NewEvent,
-    Refusal, Reply, State, View, Write,
+    Reply, State, StoreError, View, Write,
 };
 use node::Handle;
 use raft::Bugs;
@@ -197,7 +197,7 @@ impl Writer {
     async fn append_to_existing(&self, caller: &Caller, write: Write) -> Result<Place, Error> {
         loop {
             let place = self.append_within(caller, self.most, write.clone(), Vec::new()).await;
-            if !matches!(place, Err(Error::Refused(Refusal::Unexpected { last: None, .. }, _))) {
+            if !matches!(place, Err(Error::Refused(StoreError::Unexpected { last: None, .. }, _))) {
                 return place;
             }
             // The stream has no events, but it counts as existing if it has metadata. In that case, append
@@ -207,8 +207,8 @@ impl Writer {
             let first = Write { expected: Expected::NoStream, ..write.clone() };
             match self.append_within(caller, self.most, first, vec![check]).await {
                 // Another client has written the stream or its metadata in the meantime, so start over.
-                Err(Error::Refused(Refusal::Unexpected { .. }, _)) => {}
-                Err(Error::Refused(refusal, _)) => return Err(Error::Refused(refusal, write.expected)),
+                Err(Error::Refused(StoreError::Unexpected { .. }, _)) => {}
+                Err(Error::Refused(rejection, _)) => return Err(Error::Refused(rejection, write.expected)),
                 done => return done,
             }
         }
@@ -250,7 +250,7 @@ impl Writer {
         }
         match reply {
             Some(Reply::Done { .. }) => self.figures.add(Metric::Appended, append.events.len()),
-            _ => self.figures.add(Metric::Refused, 1),
+            _ => self.figures.add(Metric::Rejected, 1),
         }
         reply.ok_or_else(|| Error::Request("the request has no events".to_owned()))
     }
@@ -295,9 +295,9 @@ impl Writer {
                 self.figures.add(Metric::Appended, count);
                 Ok((revisions.first().copied().flatten(), position))
             }
-            Reply::Refused(refusal) => {
-                let found = Box::pin(self.resolve_retry(&command, refusal, expected)).await;
-                self.figures.add(Metric::Refused, usize::from(matches!(found, Err(Error::Refused(..)))));
+            Reply::Refused(rejection) => {
+                let found = Box::pin(self.resolve_retry(&command, rejection, expected)).await;
+                self.figures.add(Metric::Rejected, usize::from(matches!(found, Err(Error::Refused(..)))));
                 found
             }
             other => Err(unexpected_reply(&other)),
@@ -313,7 +313,7 @@ impl Writer {
         };
         match decode_append(command).checked_before_log(&view) {
             Ok(append) => self.propose(caller, self.encode(&Command::Append(append)).await?).await,
-            Err(refusal) => Ok(Reply::Refused(refusal)),
+            Err(rejection) => Ok(Reply::Refused(rejection)),
         }
     }
 
@@ -322,23 +322,23 @@ impl Writer {
     async fn resolve_retry(
         &self,
         command: &Bytes,
-        refusal: Refusal,
+        rejection: StoreError,
         expected: Expected,
     ) -> Result<Place, Error> {
         let write = decode_append(command).writes.swap_remove(0);
-        if let Refusal::Unexpected { ref stream, since, last: Some(_) } = refusal
+        if let StoreError::Unexpected { ref stream, since, last: Some(_) } = rejection
             && *stream == write.stream
             && matches!(expected, Expected::Exactly(_) | Expected::NoStream)
         {
             let Reply::View(view) = answered(self.handle.read(()).await)? else {
-                return Err(Error::Refused(refusal, expected));
+                return Err(Error::Refused(rejection, expected));
             };
             let mut look = FindEarlierAttempt { view, write, since };
             if let Some((revision, position)) = self.shelf.read(&mut look).await? {
                 return Ok((Some(revision), position));
             }
         }
-        Err(Error::Refused(refusal, expected))
+        Err(Error::Refused(rejection, expected))
     }
 
     /// Deletes a stream, and returns the position at which the deletion takes effect.
@@ -358,24 +358,24 @@ impl Writer {
         self.deletion_features.before_delete(&stream, is_final).await?;
         let id = EventId(rand::random());
         let delete = Delete { stream: stream.clone(), expected, is_final, id };
-        let refusal = match self.propose(caller, self.encode(&Command::Delete(delete)).await?).await? {
+        let rejection = match self.propose(caller, self.encode(&Command::Delete(delete)).await?).await? {
             Reply::Done { position, .. } => return Ok(place(position)),
-            Reply::Refused(refusal) => refusal,
+            Reply::Refused(rejection) => rejection,
             other => return Err(unexpected_reply(&other)),
         };
         // The store found no events. A stream that has only metadata still counts as existing, so report its
         // soft delete as a successful no-op.
         if !is_final
             && !matches!(expected, Expected::Exactly(_))
-            && matches!(refusal, Refusal::Unexpected { last: None, .. })
+            && matches!(rejection, StoreError::Unexpected { last: None, .. })
             && let Reply::View(view) = answered(self.handle.read(()).await)?
             && view.state(&stream) == State::Missing
             && unchanged_metadata(&view, &stream).is_some()
         {
             return Ok(place(view.position()));
         }
-        self.figures.add(Metric::Refused, 1);
-        Err(Error::Refused(refusal, expected))
+        self.figures.add(Metric::Rejected, 1);
+        Err(Error::Refused(rejection, expected))
     }
 
     /// Warns if a client writes an ACL that looks mistyped. Also warns, once per process, if authentication
@@ -455,8 +455,8 @@ mod tests {
         let delete =
             Delete { stream: "a".into(), expected: Expected::Any, is_final: false, id: EventId([3; 16]) };
         apply(&Command::Delete(delete));
-        let (refused, view) = apply(&append("a", 4, vec![check]));
-        assert!(matches!(refused, Reply::Refused(Refusal::Unexpected { .. })), "{refused:?}");
+        let (rejected, view) = apply(&append("a", 4, vec![check]));
+        assert!(matches!(rejected, Reply::Refused(StoreError::Unexpected { .. })), "{rejected:?}");
         assert_eq!(view.state(b"a"), State::Deleted(0));
         assert_eq!(unchanged_metadata(&view, b"b"), None);
     }

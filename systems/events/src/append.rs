@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::event::{EventId, NewEvent};
 use crate::expected::Expected;
 use crate::metadata::{Rules, described};
-use crate::reply::Refusal;
+use crate::reply::StoreError;
 use crate::store::TOMBSTONE;
 use crate::view::View;
 
@@ -124,7 +124,7 @@ impl Append {
     ///
     /// # Errors
     /// A stream is not in the expected state in this view.
-    pub fn checked_before_log(mut self, view: &View) -> Result<Append, Refusal> {
+    pub fn checked_before_log(mut self, view: &View) -> Result<Append, StoreError> {
         for (stream, expected) in self.checks.drain(..) {
             view.expect(&stream, expected)?;
         }

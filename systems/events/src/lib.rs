@@ -55,7 +55,7 @@ pub use file::{Archive, Damaged, Files, NoFiles};
 pub use filter::Filter;
 pub use gaps::PositionOverflowError;
 pub use multi_append::{Condition, MultiAppend};
-pub use reply::{Refusal, Reply};
+pub use reply::{Reply, StoreError};
 pub use scavenge::Scavenge;
 pub use snapshot::Frozen;
 pub use store::Store;

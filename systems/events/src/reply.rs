@@ -18,7 +18,7 @@ pub enum Reply {
         position: u64,
     },
     /// The command was rejected, and nothing has changed.
-    Refused(Refusal),
+    Refused(StoreError),
     /// The members of the cluster have changed.
     Members,
     /// The current state, as the reply to a query.
@@ -27,7 +27,7 @@ pub enum Reply {
 
 /// The reason why a command was rejected.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum StoreError {
     /// A stream is not in the expected state.
     #[error("stream {} is not as expected: its last revision is {}", .stream.escape_ascii(), shown(*.last))]
     Unexpected {
@@ -69,7 +69,7 @@ impl Reply {
                 put_list(revisions, out, |last, out| put_last(*last, out));
                 out.put_u64_le(*position);
             }
-            Reply::Refused(Refusal::Unexpected { stream, last, since }) => {
+            Reply::Refused(StoreError::Unexpected { stream, last, since }) => {
                 out.put_u8(1);
                 put_short(stream, out);
                 put_last(*last, out);
@@ -77,9 +77,9 @@ impl Reply {
             }
             // Replies are only encoded to serve retried requests, which don't need the details of the
             // decoding error.
-            Reply::Refused(Refusal::Malformed(_)) => out.put_u8(2),
+            Reply::Refused(StoreError::Malformed(_)) => out.put_u8(2),
             Reply::Members => out.put_u8(3),
-            Reply::Refused(Refusal::Deleted(stream)) => {
+            Reply::Refused(StoreError::Deleted(stream)) => {
                 out.put_u8(4);
                 put_short(stream, out);
             }
@@ -90,14 +90,14 @@ impl Reply {
     pub(crate) fn decode(from: &mut Bytes) -> Result<Reply, Malformed> {
         Ok(match from.try_get_u8()? {
             0 => Reply::Done { revisions: get_list(from, get_last)?, position: from.try_get_u64_le()? },
-            1 => Reply::Refused(Refusal::Unexpected {
+            1 => Reply::Refused(StoreError::Unexpected {
                 stream: get_short(from)?,
                 last: get_last(from)?,
                 since: from.try_get_u64_le()?,
             }),
-            2 => Reply::Refused(Refusal::Malformed(Malformed::Unknown("format"))),
+            2 => Reply::Refused(StoreError::Malformed(Malformed::Unknown("format"))),
             3 => Reply::Members,
-            4 => Reply::Refused(Refusal::Deleted(get_short(from)?)),
+            4 => Reply::Refused(StoreError::Deleted(get_short(from)?)),
             // Kind 5 is an access error, which only `AuthStore` decodes.
             _ => return Err(Malformed::Unknown("kind")),
         })

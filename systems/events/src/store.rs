@@ -29,7 +29,7 @@ use crate::expected::{Expected, State};
 use crate::metadata::{DELETED, METADATA_TYPE, Rules, described, describing};
 use crate::multi_append::MultiAppend;
 use crate::recent::{Place, Recent, hash};
-use crate::reply::{Refusal, Reply};
+use crate::reply::{Reply, StoreError};
 use crate::snapshot::{Frozen, thaw};
 use crate::tail::{Limits, Tail};
 use crate::view::{Common, View};
@@ -177,9 +177,9 @@ impl Store {
                 Ok(Reply::Done { revisions: Vec::new(), position: self.view.position() })
             }
             // User management commands are handled by `AuthStore`. A plain `Store` rejects them.
-            Command::Access(_) => Err(Refusal::Malformed(Malformed::Unknown("kind"))),
+            Command::Access(_) => Err(StoreError::Malformed(Malformed::Unknown("kind"))),
         };
-        result.unwrap_or_else(|refusal| self.refuse(entry, refusal))
+        result.unwrap_or_else(|rejection| self.reject(entry, rejection))
     }
 
     /// Applies an append atomically. If `renews_deleted` is true, a client that has deleted a stream can
@@ -189,7 +189,7 @@ impl Store {
         entry: &Entry,
         append: Append,
         renews_deleted: bool,
-    ) -> Result<Reply, Refusal> {
+    ) -> Result<Reply, StoreError> {
         let Append { writes, checks } = append;
         // Check every expectation first, so that a rejected append changes nothing.
         for (stream, expected) in &checks {
@@ -238,7 +238,7 @@ impl Store {
     }
 
     /// Applies an atomic append to multiple streams.
-    fn append_to_several(&mut self, entry: &Entry, append: MultiAppend) -> Result<Reply, Refusal> {
+    fn append_to_several(&mut self, entry: &Entry, append: MultiAppend) -> Result<Reply, StoreError> {
         let streams = append.streams();
         // Check for a retry first. The original attempt has changed the streams, so the append's conditions
         // may no longer hold.
@@ -270,7 +270,7 @@ impl Store {
 
     /// Returns the original reply if this multi-stream append has already been applied. Returns an error if
     /// only some of its events exist.
-    fn retried(&self, append: &MultiAppend, streams: &[Bytes]) -> Result<Option<Reply>, Refusal> {
+    fn retried(&self, append: &MultiAppend, streams: &[Bytes]) -> Result<Option<Reply>, StoreError> {
         let place = |(stream, event): &(Bytes, NewEvent)| self.recent.place(hash(stream), event.id);
         let Some((known, _)) = append.events.iter().find(|event| place(event).is_some()) else {
             return Ok(None);
@@ -291,7 +291,7 @@ impl Store {
     /// This doesn't cover appends that expect an exact revision. A retry of such an append fails the revision
     /// check before this method is called, because the first attempt changed the revision. The server
     /// recognizes these retries separately, with [`View::done_before`].
-    fn done_before(&self, writes: &[Write], renews_deleted: bool) -> Result<Option<Reply>, Refusal> {
+    fn done_before(&self, writes: &[Write], renews_deleted: bool) -> Result<Option<Reply>, StoreError> {
         let mut revisions = Vec::with_capacity(writes.len());
         let mut position = 0;
         let mut is_new = false;
@@ -345,7 +345,7 @@ impl Store {
         }
     }
 
-    fn delete(&mut self, entry: &Entry, delete: Delete) -> Result<Reply, Refusal> {
+    fn delete(&mut self, entry: &Entry, delete: Delete) -> Result<Reply, StoreError> {
         let Delete { stream, expected, is_final, id } = delete;
         let state = self.view.expect(&stream, expected)?;
         match (is_final, state) {
@@ -382,7 +382,7 @@ impl Store {
 
     /// Builds the reply to a rejected command. A rejected command must not use up a position in `$all`.
     /// `Bug::RefusedTakesPosition` breaks this rule by adding an invisible event.
-    pub(crate) fn refuse(&mut self, entry: &Entry, refusal: Refusal) -> Reply {
+    pub(crate) fn reject(&mut self, entry: &Entry, rejection: StoreError) -> Reply {
         if self.view.bugs.has(Bug::RefusedTakesPosition) {
             let position = self.view.position() + 1;
             let stream = Bytes::new();
@@ -390,7 +390,7 @@ impl Store {
             let nothing = Event { position, revision: 0, stamp: entry.stamp, stream, is_last: true, sent };
             self.view.keep(&nothing, 0);
         }
-        Reply::Refused(refusal)
+        Reply::Refused(rejection)
     }
 
     /// Adds events to a stream, with the next revisions and positions. `ends_append` is true if no more
@@ -454,7 +454,7 @@ impl StateMachine for Store {
     fn apply(&mut self, entry: &Entry, command: &Bytes) -> Reply {
         match self.prepare(entry, command) {
             Ok(logged) => self.execute(entry, logged),
-            Err(why) => self.refuse(entry, Refusal::Malformed(why)),
+            Err(why) => self.reject(entry, StoreError::Malformed(why)),
         }
     }
 

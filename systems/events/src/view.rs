@@ -19,7 +19,7 @@ use crate::file::{Archive, Damaged, Files, Stored, Writing};
 use crate::gaps::Gap;
 use crate::group::Group;
 use crate::metadata::{Rules, described};
-use crate::reply::Refusal;
+use crate::reply::StoreError;
 use crate::store::TOMBSTONE;
 use crate::tail::{Copies, Kept, Limits, Tail};
 
@@ -168,19 +168,19 @@ impl View {
     }
 
     /// Returns the state of a stream if it matches `expected`, and otherwise the error for the client.
-    pub(crate) fn expect(&self, stream: &Bytes, expected: Expected) -> Result<State, Refusal> {
+    pub(crate) fn expect(&self, stream: &Bytes, expected: Expected) -> Result<State, StoreError> {
         let state = self.state(stream);
         match state {
             _ if expected.holds(state) => Ok(state),
-            State::Tombstoned => Err(Refusal::Deleted(stream.clone())),
-            State::Deleted(_) if expected == Expected::Exists => Err(Refusal::Deleted(stream.clone())),
+            State::Tombstoned => Err(StoreError::Deleted(stream.clone())),
+            State::Deleted(_) if expected == Expected::Exists => Err(StoreError::Deleted(stream.clone())),
             _ => Err(self.unexpected(stream)),
         }
     }
 
-    pub(crate) fn unexpected(&self, stream: &Bytes) -> Refusal {
+    pub(crate) fn unexpected(&self, stream: &Bytes) -> StoreError {
         let row = self.streams.get(stream);
-        Refusal::Unexpected {
+        StoreError::Unexpected {
             stream: stream.clone(),
             last: row.map(|row| row.revision),
             since: row.map_or(0, |row| row.since),

@@ -39,7 +39,7 @@ pub struct Counts {
     /// Requests that were delayed or are still blocked.
     pub slowed: u64,
     /// Writes that failed because the disk was full.
-    pub refused_writes: u64,
+    pub rejected_writes: u64,
     /// Syncs that failed.
     pub failed_syncs: u64,
     /// The number of failed writes and syncs that are fatal to the node. Only failures on temporary files
@@ -55,7 +55,7 @@ impl Counts {
     pub fn since(self, then: Counts) -> Counts {
         Counts {
             slowed: self.slowed.saturating_sub(then.slowed),
-            refused_writes: self.refused_writes.saturating_sub(then.refused_writes),
+            rejected_writes: self.rejected_writes.saturating_sub(then.rejected_writes),
             failed_syncs: self.failed_syncs.saturating_sub(then.failed_syncs),
             fatal: self.fatal.saturating_sub(then.fatal),
             lost: self.lost.saturating_sub(then.lost),
@@ -108,8 +108,8 @@ impl Control {
 
     /// Reads the effects of the faults so far.
     pub fn counts(&self) -> io::Result<Counts> {
-        let [slowed, refused_writes, failed_syncs, fatal, lost] = self.counts.read()?.unwrap_or_default();
-        Ok(Counts { slowed, refused_writes, failed_syncs, fatal, lost })
+        let [slowed, rejected_writes, failed_syncs, fatal, lost] = self.counts.read()?.unwrap_or_default();
+        Ok(Counts { slowed, rejected_writes, failed_syncs, fatal, lost })
     }
 }
 
@@ -140,7 +140,7 @@ impl FaultyDisk {
         match request {
             Request::Write if faults.is_full => {
                 self.count(|counts| {
-                    counts.refused_writes += 1;
+                    counts.rejected_writes += 1;
                     counts.fatal += u64::from(!is_draft);
                 })?;
                 Err(io::Error::from_raw_os_error(ENOSPC))
@@ -195,8 +195,8 @@ impl FaultyDisk {
     fn count(&self, change: impl FnOnce(&mut Counts)) -> io::Result<()> {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut counts);
-        let Counts { slowed, refused_writes, failed_syncs, fatal, lost } = *counts;
-        self.control.counts.write([slowed, refused_writes, failed_syncs, fatal, lost])
+        let Counts { slowed, rejected_writes, failed_syncs, fatal, lost } = *counts;
+        self.control.counts.write([slowed, rejected_writes, failed_syncs, fatal, lost])
     }
 }
 
@@ -232,7 +232,7 @@ mod tests {
         assert_eq!(disk.admit(Request::Write, true).unwrap_err().kind(), io::ErrorKind::StorageFull);
         disk.admit(SYNC, false).unwrap();
         disk.admit(Request::Other, false).unwrap();
-        let counts = Counts { refused_writes: 2, fatal: 1, ..Counts::default() };
+        let counts = Counts { rejected_writes: 2, fatal: 1, ..Counts::default() };
         assert_eq!(control.counts().unwrap(), counts);
         control.set(DiskFaults::default()).unwrap();
         disk.admit(Request::Write, false).unwrap();

@@ -2,7 +2,7 @@
 
 use crate::command::Command;
 use crate::lease::LeaseCommand;
-use crate::reply::{Answer, Refusal};
+use crate::reply::{Answer, KvError};
 use crate::store::Store;
 
 /// The cause of an alarm.
@@ -37,11 +37,11 @@ impl Store {
     }
 
     /// Checks that no alarm blocks the command. Pass `None` to check a read of keys.
-    pub(crate) fn check_alarms(&self, command: Option<&Command>) -> Result<(), Refusal> {
+    pub(crate) fn check_alarms(&self, command: Option<&Command>) -> Result<(), KvError> {
         self.alarms.iter().try_for_each(|alarm| match (alarm.cause, command) {
             (_, Some(Command::Alarm { .. } | Command::Lease(LeaseCommand::Renew(_)))) => Ok(()),
-            (AlarmCause::Corrupt, _) => Err(Refusal::Corrupt),
-            (AlarmCause::NoSpace, Some(command)) if command.grows() => Err(Refusal::NoSpace),
+            (AlarmCause::Corrupt, _) => Err(KvError::Corrupt),
+            (AlarmCause::NoSpace, Some(command)) if command.grows() => Err(KvError::NoSpace),
             (AlarmCause::NoSpace, _) => Ok(()),
         })
     }

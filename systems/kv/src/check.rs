@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::command::{Command, DeleteRange, Keys, Put, Query, Range, Step, Txn};
-use crate::reply::Refusal;
+use crate::reply::KvError;
 
 /// The default limit on the conditions in a transaction, and on the steps in each branch. A nested
 /// transaction only gets the part of the limit that its parents haven't used, which also bounds the nesting
@@ -19,7 +19,7 @@ use crate::reply::Refusal;
 pub const MAX_OPS: usize = 128;
 
 /// Checks that a command is well formed. `max_ops` limits transactions, as described for [`MAX_OPS`].
-pub fn command(command: &Command, max_ops: usize) -> Result<(), Refusal> {
+pub fn command(command: &Command, max_ops: usize) -> Result<(), KvError> {
     match command {
         Command::Put(put) => self::put(put),
         Command::DeleteRange(delete) => self::delete(delete),
@@ -29,7 +29,7 @@ pub fn command(command: &Command, max_ops: usize) -> Result<(), Refusal> {
 }
 
 /// Checks that a query is well formed. `max_ops` limits transactions, as described for [`MAX_OPS`].
-pub fn query(query: &Query, max_ops: usize) -> Result<(), Refusal> {
+pub fn query(query: &Query, max_ops: usize) -> Result<(), KvError> {
     match query {
         Query::Range(range) => self::range(range),
         Query::Txn(txn) => self::txn(txn.txn(), max_ops),
@@ -37,23 +37,23 @@ pub fn query(query: &Query, max_ops: usize) -> Result<(), Refusal> {
     }
 }
 
-fn range(range: &Range) -> Result<(), Refusal> {
+fn range(range: &Range) -> Result<(), KvError> {
     keys(&range.keys)
 }
 
-fn put(put: &Put) -> Result<(), Refusal> {
-    if put.key.is_empty() { Err(Refusal::EmptyKey) } else { Ok(()) }
+fn put(put: &Put) -> Result<(), KvError> {
+    if put.key.is_empty() { Err(KvError::EmptyKey) } else { Ok(()) }
 }
 
-fn delete(delete: &DeleteRange) -> Result<(), Refusal> {
+fn delete(delete: &DeleteRange) -> Result<(), KvError> {
     keys(&delete.keys)
 }
 
-fn keys(keys: &Keys) -> Result<(), Refusal> {
-    if keys.first().is_empty() { Err(Refusal::EmptyKey) } else { Ok(()) }
+fn keys(keys: &Keys) -> Result<(), KvError> {
+    if keys.first().is_empty() { Err(KvError::EmptyKey) } else { Ok(()) }
 }
 
-fn txn(txn: &Txn, max_ops: usize) -> Result<(), Refusal> {
+fn txn(txn: &Txn, max_ops: usize) -> Result<(), KvError> {
     keys_and_size(txn, max_ops)?;
     writes_of(&txn.success)?;
     writes_of(&txn.failure)?;
@@ -62,9 +62,9 @@ fn txn(txn: &Txn, max_ops: usize) -> Result<(), Refusal> {
 
 /// Checks that no key is empty and that there are not too many operations. `left` is the part of the limit
 /// that the enclosing transactions haven't used.
-fn keys_and_size(txn: &Txn, left: usize) -> Result<(), Refusal> {
+fn keys_and_size(txn: &Txn, left: usize) -> Result<(), KvError> {
     let ops = txn.conditions.len().max(txn.success.len()).max(txn.failure.len());
-    let left = left.checked_sub(ops).ok_or(Refusal::TooManyOps)?;
+    let left = left.checked_sub(ops).ok_or(KvError::TooManyOps)?;
     txn.conditions.iter().try_for_each(|condition| keys(&condition.keys))?;
     txn.success.iter().chain(&txn.failure).try_for_each(|step| match step {
         Step::Range(range) => self::range(range),
@@ -76,7 +76,7 @@ fn keys_and_size(txn: &Txn, left: usize) -> Result<(), Refusal> {
 
 /// Collects the writes that a branch may execute, including those in nested transactions. Fails if two of
 /// them collide.
-fn writes_of(branch: &[Step]) -> Result<Writes<'_>, Refusal> {
+fn writes_of(branch: &[Step]) -> Result<Writes<'_>, KvError> {
     let (mut all, mut nested) = (Writes::default(), Writes::default());
     for step in branch {
         match step {
@@ -87,7 +87,7 @@ fn writes_of(branch: &[Step]) -> Result<Writes<'_>, Refusal> {
                 let mut alternatives = writes_of(&inner.success)?;
                 alternatives.add(writes_of(&inner.failure)?);
                 if alternatives.puts.iter().any(|key| nested.writes(key)) {
-                    return Err(Refusal::DuplicateKey);
+                    return Err(KvError::DuplicateKey);
                 }
                 nested.add(alternatives);
             }
@@ -124,11 +124,11 @@ impl<'a> Writes<'a> {
 
     /// Merges writes that can run in the same execution as `self`. Fails if one side puts a key that the
     /// other side also writes.
-    fn join(&mut self, other: Writes<'a>) -> Result<(), Refusal> {
+    fn join(&mut self, other: Writes<'a>) -> Result<(), KvError> {
         // Iterate over the smaller side: each step of a long branch of single puts then costs one lookup.
         let (few, many) = if self.size() < other.size() { (&*self, &other) } else { (&other, &*self) };
         if few.collides(many) {
-            return Err(Refusal::DuplicateKey);
+            return Err(KvError::DuplicateKey);
         }
         self.add(other);
         Ok(())

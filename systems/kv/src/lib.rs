@@ -56,7 +56,7 @@ pub use command::{
 };
 pub use hooks::bugs::kv::{self as bug, Bug};
 pub use lease::{Leadership, Lease, LeaseCommand, LeaseTimers, Renewal};
-pub use reply::{Answer, Deleted, Image, KeyValue, Kvs, Refusal, Replaced, Reply, TxnAnswer};
+pub use reply::{Answer, Deleted, Image, KeyValue, KvError, Kvs, Replaced, Reply, TxnAnswer};
 pub use retention::{Compactor, Retention};
 pub use snapshot::Frozen;
 pub use store::{Change, Store};

@@ -3,12 +3,12 @@
 use std::cmp::Ordering;
 
 use crate::command::{Order, Range, Revision, Sort, SortBy};
-use crate::reply::{KeyValue, Kvs, Refusal};
+use crate::reply::{KeyValue, KvError, Kvs};
 use crate::store::Store;
 
 impl Store {
     /// Reads keys. `now` is the latest revision that the reader can see.
-    pub(crate) fn range(&self, range: &Range, now: Revision) -> Result<Kvs, Refusal> {
+    pub(crate) fn range(&self, range: &Range, now: Revision) -> Result<Kvs, KvError> {
         self.check_revision(range.revision, now)?;
         let mut count: i64 = 0;
         let mut kvs = Vec::new();
@@ -30,15 +30,15 @@ impl Store {
     }
 
     /// Checks that `revision` is neither compacted nor later than `now`.
-    pub(crate) fn check_revision(&self, revision: Revision, now: Revision) -> Result<(), Refusal> {
+    pub(crate) fn check_revision(&self, revision: Revision, now: Revision) -> Result<(), KvError> {
         if revision <= Revision(0) {
             return Ok(());
         }
         if revision > now {
-            return Err(Refusal::FutureRevision);
+            return Err(KvError::FutureRevision);
         }
         if revision < self.compacted() {
-            return Err(Refusal::Compacted);
+            return Err(KvError::Compacted);
         }
         Ok(())
     }

@@ -35,7 +35,7 @@ pub struct Reply {
     /// The store's revision after the request.
     pub revision: Revision,
     /// The result, or the reason why the request was rejected.
-    pub result: Result<Answer, Refusal>,
+    pub result: Result<Answer, KvError>,
 }
 
 /// The result of a successful request.
@@ -125,7 +125,7 @@ pub struct TxnAnswer {
 /// The reason why a request was rejected. Except for `Malformed`, the messages match etcd's exactly, because
 /// its clients compare them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum KvError {
     /// A key is empty.
     #[error("etcdserver: key is not provided")]
     EmptyKey,

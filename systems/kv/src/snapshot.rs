@@ -19,7 +19,7 @@ use crate::codec::{
 use crate::command::{LeaseId, Revision};
 use crate::history::{KeyHistory, Live, Version};
 use crate::lease::{Lease, Renewal};
-use crate::reply::{Answer, Deleted, KeyValue, Kvs, Refusal, Replaced, Reply, TxnAnswer};
+use crate::reply::{Answer, Deleted, KeyValue, KvError, Kvs, Replaced, Reply, TxnAnswer};
 use crate::store::{Change, Store};
 
 /// The size in bytes at which the encoder ends a snapshot piece and starts the next.
@@ -243,16 +243,16 @@ pub(crate) fn put_reply(reply: &Reply, out: &mut Vec<u8>) {
             put_bool(true, out);
             put_answer(answer, out);
         }
-        Err(refusal) => {
+        Err(rejection) => {
             put_bool(false, out);
-            put_refusal(refusal, out);
+            put_error(rejection, out);
         }
     }
 }
 
 pub(crate) fn get_reply(from: &mut Bytes) -> Result<Reply, Malformed> {
     let revision = Revision(get_i64(from)?);
-    let result = if get_bool(from)? { Ok(get_answer(from, MAX_DEPTH)?) } else { Err(get_refusal(from)?) };
+    let result = if get_bool(from)? { Ok(get_answer(from, MAX_DEPTH)?) } else { Err(get_error(from)?) };
     Ok(Reply { revision, result })
 }
 
@@ -358,35 +358,35 @@ fn get_kv(from: &mut Bytes) -> Result<KeyValue, Malformed> {
 }
 
 /// The errors that carry no data. Each is encoded as its index in this table.
-const REFUSALS: [Refusal; 11] = [
-    Refusal::EmptyKey,
-    Refusal::KeyNotFound,
-    Refusal::TooManyOps,
-    Refusal::DuplicateKey,
-    Refusal::Compacted,
-    Refusal::FutureRevision,
-    Refusal::LeaseNotFound,
-    Refusal::LeaseExists,
-    Refusal::LeaseTooLong,
-    Refusal::NoSpace,
-    Refusal::Corrupt,
+const ERRORS: [KvError; 11] = [
+    KvError::EmptyKey,
+    KvError::KeyNotFound,
+    KvError::TooManyOps,
+    KvError::DuplicateKey,
+    KvError::Compacted,
+    KvError::FutureRevision,
+    KvError::LeaseNotFound,
+    KvError::LeaseExists,
+    KvError::LeaseTooLong,
+    KvError::NoSpace,
+    KvError::Corrupt,
 ];
 const MALFORMED: u8 = 255;
 
-fn put_refusal(refusal: &Refusal, out: &mut Vec<u8>) {
-    if let Refusal::Malformed(why) = refusal {
+fn put_error(rejection: &KvError, out: &mut Vec<u8>) {
+    if let KvError::Malformed(why) = rejection {
         out.put_u8(MALFORMED);
         return codec::put_malformed(why, out);
     }
-    let place = REFUSALS.iter().position(|known| known == refusal);
+    let place = ERRORS.iter().position(|known| known == rejection);
     let place = place.expect("the table has all errors except `Malformed`");
     out.put_u8(u8::try_from(place).expect("the table is short"));
 }
 
-fn get_refusal(from: &mut Bytes) -> Result<Refusal, Malformed> {
+fn get_error(from: &mut Bytes) -> Result<KvError, Malformed> {
     let kind = get_u8(from)?;
     if kind == MALFORMED {
-        return Ok(Refusal::Malformed(codec::get_malformed(from)?));
+        return Ok(KvError::Malformed(codec::get_malformed(from)?));
     }
-    REFUSALS.get(usize::from(kind)).cloned().ok_or(Malformed::Kind { what: "refusal", kind })
+    ERRORS.get(usize::from(kind)).cloned().ok_or(Malformed::Kind { what: "refusal", kind })
 }

@@ -15,7 +15,7 @@ use crate::codec;
 use crate::command::{Command, DeleteRange, Keys, LeaseId, Put, Query, Revision};
 use crate::history::{KeyHistory, Live, Version};
 use crate::lease::{LeaseCommand, Leases};
-use crate::reply::{Answer, Deleted, Image, KeyValue, Refusal, Replaced, Reply};
+use crate::reply::{Answer, Deleted, Image, KeyValue, KvError, Replaced, Reply};
 use crate::snapshot::{self, Frozen};
 use crate::watch::Event;
 
@@ -168,13 +168,13 @@ impl Store {
     ///
     /// # Errors
     /// The revision is compacted, or does not exist yet.
-    pub fn hash(&self, revision: Revision) -> Result<u32, Refusal> {
+    pub fn hash(&self, revision: Revision) -> Result<u32, KvError> {
         let at = if revision.0 <= 0 { self.revision } else { revision };
         if at > self.revision {
-            return Err(Refusal::FutureRevision);
+            return Err(KvError::FutureRevision);
         }
         if at < self.compacted {
-            return Err(Refusal::Compacted);
+            return Err(KvError::Compacted);
         }
         let mut digest = Digest::new();
         digest.number(at.0.cast_unsigned());
@@ -212,7 +212,7 @@ impl Store {
         }
     }
 
-    fn put(&mut self, put: &Put) -> Result<Replaced, Refusal> {
+    fn put(&mut self, put: &Put) -> Result<Replaced, KvError> {
         self.check_put(put)?;
         let mut write = self.write();
         let replaced = write.put(put);
@@ -229,13 +229,13 @@ impl Store {
 
     /// Checks that a put can be executed: its lease must exist, and so must the key if the put keeps its
     /// value or lease.
-    pub(crate) fn check_put(&self, put: &Put) -> Result<(), Refusal> {
+    pub(crate) fn check_put(&self, put: &Put) -> Result<(), KvError> {
         if let Some(lease) = put.lease.filter(|lease| *lease != LeaseId::NONE) {
             self.leases.get(lease)?;
         }
         let keeps = put.value.is_none() || put.lease.is_none();
         if keeps && self.get(&put.key).is_none() {
-            return Err(Refusal::KeyNotFound);
+            return Err(KvError::KeyNotFound);
         }
         Ok(())
     }
@@ -249,12 +249,12 @@ impl Store {
         let _ = self.compact(self.revision);
     }
 
-    fn compact(&mut self, revision: Revision) -> Result<(), Refusal> {
+    fn compact(&mut self, revision: Revision) -> Result<(), KvError> {
         if revision <= self.compacted {
-            return Err(Refusal::Compacted);
+            return Err(KvError::Compacted);
         }
         if revision > self.revision {
-            return Err(Refusal::FutureRevision);
+            return Err(KvError::FutureRevision);
         }
         self.spare_events(revision);
         self.compacted = revision;

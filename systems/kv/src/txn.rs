@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 
 use crate::command::{Condition, DeleteRange, LeaseId, Operand, Put, Range, ReadOnly, Revision, Step, Txn};
 use crate::history::Live;
-use crate::reply::{Answer, Refusal, TxnAnswer};
+use crate::reply::{Answer, KvError, TxnAnswer};
 use crate::store::{Store, Write};
 
 /// A transaction whose conditions have been evaluated.
@@ -35,7 +35,7 @@ impl Plan<'_> {
 }
 
 impl Store {
-    pub(crate) fn txn(&mut self, txn: &Txn) -> Result<TxnAnswer, Refusal> {
+    pub(crate) fn txn(&mut self, txn: &Txn) -> Result<TxnAnswer, KvError> {
         let plan = self.plan(txn);
         self.check_plan(&plan)?;
         let mut write = self.write();
@@ -44,14 +44,14 @@ impl Store {
         Ok(answer)
     }
 
-    pub(crate) fn read_txn(&self, txn: &ReadOnly) -> Result<TxnAnswer, Refusal> {
+    pub(crate) fn read_txn(&self, txn: &ReadOnly) -> Result<TxnAnswer, KvError> {
         let plan = self.plan(txn.txn());
         self.check_plan(&plan)?;
         // As in etcd, reject a negative revision that is below the compacted revision. Only read-only
         // transactions do this. A transaction that writes reads the latest revision instead, because existing
         // logs must replay with the same results.
         if plan.reads_before(self.compacted().min(Revision(0))) {
-            return Err(Refusal::Compacted);
+            return Err(KvError::Compacted);
         }
         Ok(self.answer(&plan))
     }
@@ -81,7 +81,7 @@ impl Store {
             .all(|(modified, live)| condition.comparison.holds(compare(&condition.operand, modified, live)))
     }
 
-    fn check_plan(&self, plan: &Plan<'_>) -> Result<(), Refusal> {
+    fn check_plan(&self, plan: &Plan<'_>) -> Result<(), KvError> {
         plan.steps.iter().try_for_each(|step| match step {
             Planned::Range(range) => self.check_revision(range.revision, self.revision()),
             Planned::Put(put) => self.check_put(put),

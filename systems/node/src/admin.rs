@@ -25,7 +25,7 @@ use crate::tls::{Protocols, Tls};
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct More {
     /// Why the server is unhealthy, if it is.
-    pub illness: Option<String>,
+    pub health_error: Option<String>,
     /// The server's metrics.
     pub figures: Vec<Figure>,
 }
@@ -135,7 +135,7 @@ pub(crate) fn health_of(shared: &Shared, of_server: Option<String>) -> (bool, St
 }
 
 async fn health(State((shared, owner)): State<(Arc<Shared>, MoreFn)>) -> impl IntoResponse {
-    let (is_healthy, body) = health_of(&shared, owner().illness);
+    let (is_healthy, body) = health_of(&shared, owner().health_error);
     let code = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, [(header::CONTENT_TYPE, "application/json")], body)
 }
@@ -185,7 +185,7 @@ pub(crate) fn render(shared: &Shared, more: &[Figure]) -> String {
     page.counter(
         "node_refused_calls_total",
         "Requests rejected because the queue was full",
-        counters.refused_calls.get(),
+        counters.rejected_calls.get(),
     );
     page.head("node_outcomes_total", "Requests by outcome", "counter");
     for (kind, count) in
@@ -199,7 +199,7 @@ pub(crate) fn render(shared: &Shared, more: &[Figure]) -> String {
     page.counter(
         "peer_refused_links_total",
         "Connections rejected from other clusters or removed members",
-        counters.refused_links.get(),
+        counters.rejected_links.get(),
     );
     page.head("peer_dropped_total", "Messages dropped because the queue to the peer was full", "counter");
     let links = shared.links.all();

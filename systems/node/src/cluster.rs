@@ -222,7 +222,7 @@ pub enum JoinError {
     Place(#[from] Misplaced),
     /// The running cluster rejected the request to add this node.
     #[error("the cluster rejected a new node at {url}: {why}")]
-    Refused {
+    Rejected {
         /// The address of this node.
         url: String,
         /// The error from the last attempt.
@@ -303,7 +303,7 @@ fn find_or_add<'a>(
                 let others = cluster.members.iter().filter(|member| member.name != cluster.name);
                 let others: Vec<String> = others.map(|member| member.peer_urls[0].clone()).collect();
                 let added = joining::add_member(&url, &others, &cluster.detours, security).await;
-                added.map_err(|why| JoinError::Refused { url, why })?;
+                added.map_err(|why| JoinError::Rejected { url, why })?;
                 place::find(start, security).await?
             }
             found => found?,

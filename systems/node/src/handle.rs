@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use raft::{
-    Change, Command, Envelope, Membership, NodeId, Refusal, RequestId, StateMachine, Unchanged, Unfit,
+    Change, ChangeError, Command, Envelope, Membership, NodeId, RequestError, RequestId, StateMachine,
+    Unchanged,
 };
 use replica::{Call, Failed, Outcome, Reclaim, Unknown};
 use tokio::sync::mpsc::error::TrySendError;
@@ -63,14 +64,14 @@ const RETRY_WAIT: Duration = Duration::from_millis(20);
 /// Returns true if a membership change was rejected for a temporary reason. The leader did not append it to
 /// the log, so it is safe to retry.
 fn is_retryable_change<R>(outcome: &Outcome<R>) -> bool {
-    let (Outcome::Failed(Failed::Refused(Refusal::Change(why)))
-    | Outcome::Unknown(Unknown::Refused(Refusal::Change(why)))) = outcome
+    let (Outcome::Failed(Failed::Refused(RequestError::Change(why)))
+    | Outcome::Unknown(Unknown::Refused(RequestError::Change(why)))) = outcome
     else {
         return false;
     };
     matches!(
         why,
-        Unchanged::Early | Unchanged::Pending | Unchanged::Outdated | Unchanged::Unfit(Unfit::Joint)
+        Unchanged::Early | Unchanged::Pending | Unchanged::Outdated | Unchanged::Unfit(ChangeError::Joint)
     )
 }
 
@@ -318,7 +319,7 @@ impl<M: StateMachine> Handle<M> {
         match self.queue.try_send(request(reply)) {
             Ok(()) => answer.await.unwrap_or(gone),
             Err(TrySendError::Full(_)) => {
-                self.shared.counters.refused_calls.add(1);
+                self.shared.counters.rejected_calls.add(1);
                 Outcome::Failed(Failed::Busy)
             }
             Err(TrySendError::Closed(_)) => Outcome::Failed(Failed::Halted),

@@ -13,7 +13,7 @@ use tonic::transport::Uri;
 use wire::etcdserverpb::MemberAddRequest;
 use wire::etcdserverpb::cluster_client::ClusterClient;
 
-use crate::operators::refusal::Rejected;
+use crate::operators::rejection::Rejected;
 use crate::security::Security;
 use crate::tls::Route;
 

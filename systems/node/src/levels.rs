@@ -13,7 +13,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use raft::{Command, Envelope, Membership, NodeId, Proposal, Refusal, StateMachine, Unchanged, Wanted};
+use raft::{Command, Envelope, Membership, NodeId, Proposal, RequestError, StateMachine, Unchanged, Wanted};
 use replica::{Failed, Outcome, Unknown};
 use wire::peer::About;
 
@@ -61,8 +61,10 @@ pub(crate) fn published(members: &Membership, node: NodeId) -> Published {
 /// Returns the outdated member that caused a write to be rejected, if any.
 pub(crate) fn outdated_member<R>(written: &Outcome<R>) -> Option<NodeId> {
     match written {
-        Outcome::Failed(Failed::Refused(Refusal::Change(Unchanged::Behind(member))))
-        | Outcome::Unknown(Unknown::Refused(Refusal::Change(Unchanged::Behind(member)))) => Some(*member),
+        Outcome::Failed(Failed::Refused(RequestError::Change(Unchanged::Behind(member))))
+        | Outcome::Unknown(Unknown::Refused(RequestError::Change(Unchanged::Behind(member)))) => {
+            Some(*member)
+        }
         _ => None,
     }
 }
@@ -110,7 +112,11 @@ impl Levels {
     }
 
     /// Checks that all members can execute a command. The error names a member that cannot.
-    pub(crate) fn admit(&mut self, machine: &impl StateMachine, command: &Command) -> Result<(), Refusal> {
+    pub(crate) fn admit(
+        &mut self,
+        machine: &impl StateMachine,
+        command: &Command,
+    ) -> Result<(), RequestError> {
         let (level, member) = self.lowest;
         let needed = machine.level_of(command);
         if needed <= level {
@@ -119,7 +125,7 @@ impl Levels {
         if !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(%member, level, needed, "command rejected until this member is upgraded or removed");
         }
-        Err(self.refusal())
+        Err(self.rejection())
     }
 
     /// Removes forwarded commands that some member cannot execute, and returns the rejection for their
@@ -130,18 +136,18 @@ impl Levels {
         envelope: &mut Envelope,
     ) -> Option<raft::Message> {
         let raft::Message::Forward { proposals } = &mut envelope.message else { return None };
-        let is_refused = |proposal: &mut Proposal| match &proposal.wanted {
+        let is_rejected = |proposal: &mut Proposal| match &proposal.wanted {
             Wanted::Command(command) => self.admit(machine, command).is_err(),
             Wanted::Change(_) | Wanted::Session => false,
         };
-        let ids: Vec<_> = proposals.extract_if(.., is_refused).map(|refused| refused.request.id).collect();
-        (!ids.is_empty()).then(|| raft::Message::Refused { ids, why: self.refusal() })
+        let ids: Vec<_> = proposals.extract_if(.., is_rejected).map(|rejected| rejected.request.id).collect();
+        (!ids.is_empty()).then(|| raft::Message::Rejected { ids, why: self.rejection() })
     }
 
     /// Returns the error for a command that a member is too old to execute. It reuses the membership error
     /// `Unchanged::Behind`, because older releases can decode that and writes never produce it otherwise.
-    fn refusal(&self) -> Refusal {
-        Refusal::Change(Unchanged::Behind(self.lowest.1))
+    fn rejection(&self) -> RequestError {
+        RequestError::Change(Unchanged::Behind(self.lowest.1))
     }
 }
 

@@ -30,7 +30,7 @@ use wire::peer::About;
 
 use crate::founding;
 use crate::members::{BadMembers, Members};
-use crate::roster::{Roster, Silence, ask_all, ask_until, check_admitted};
+use crate::roster::{Roster, RosterError, ask_all, ask_until, check_admitted};
 use crate::security::Security;
 
 /// How long a joining node keeps asking for the member list.
@@ -129,7 +129,7 @@ pub enum Misplaced {
     },
     /// No node returned an up-to-date member list.
     #[error("cannot join: {0}")]
-    Silence(#[from] Silence),
+    NoRoster(#[from] RosterError),
 }
 
 impl Start {

@@ -55,16 +55,16 @@ impl Roster {
 /// No node returned an up-to-date member list.
 #[derive(Debug, thiserror::Error)]
 #[error("{why}")]
-pub struct Silence {
+pub struct RosterError {
     why: String,
     /// Whether all nodes that were asked belong to other clusters.
     pub strangers: bool,
 }
 
 /// Fails if no node returned a list and at least one rejected this node's password or TLS setup.
-pub(crate) fn check_admitted((rosters, errors): &Answers) -> Result<(), Silence> {
+pub(crate) fn check_admitted((rosters, errors): &Answers) -> Result<(), RosterError> {
     match errors.iter().find(|(code, _)| *code == REJECTED) {
-        Some((_, why)) if rosters.is_empty() => Err(Silence { why: why.clone(), strangers: false }),
+        Some((_, why)) if rosters.is_empty() => Err(RosterError { why: why.clone(), strangers: false }),
         _ => Ok(()),
     }
 }
@@ -81,7 +81,7 @@ pub(crate) async fn ask_until(
     detours: &BTreeMap<String, Uri>,
     security: &Security,
     timeout: Duration,
-) -> Result<Roster, Silence> {
+) -> Result<Roster, RosterError> {
     let start = Instant::now();
     loop {
         let answers = ask_all(cluster, peers, detours, security).await;
@@ -98,7 +98,7 @@ pub(crate) async fn ask_until(
             let seconds = start.elapsed().as_secs();
             let why =
                 format!("no up-to-date member list from {asked} within {seconds} s; last response: {last}");
-            return Err(Silence { why, strangers });
+            return Err(RosterError { why, strangers });
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -62,11 +62,11 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         if may_be_from_browser(&request) {
-            let refusal = plain(
+            let rejection = plain(
                 StatusCode::FORBIDDEN,
                 "this port accepts only gRPC clients, not requests from web pages",
             );
-            return Either::Right(future::ready(Ok(refusal)));
+            return Either::Right(future::ready(Ok(rejection)));
         }
         let path = request.uri().path_and_query().filter(|_| request.method() != Method::GET);
         let context = future::ready((path.cloned(), self.1));

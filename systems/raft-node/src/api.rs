@@ -22,7 +22,7 @@ use crate::auth::{self, Authenticator, auth_error};
 use crate::limits::Limits;
 use crate::metrics::Latest;
 use crate::outgoing::{Budget, Unsent};
-use crate::refusal::{self, Rejected};
+use crate::rejection::{self, Rejected};
 use crate::services::VERSION;
 use crate::{mapping, request_id};
 
@@ -140,7 +140,7 @@ impl Api {
         command: Command,
     ) -> Result<Done, Status> {
         let given_id = request_id::read(metadata)?;
-        check::command(&command, self.limits.txn_ops).map_err(|why| refusal::refused(&why))?;
+        check::command(&command, self.limits.txn_ops).map_err(|why| rejection::rejected(&why))?;
         let mut is_auth_enabled = self.auth.is_enabled();
         loop {
             // While authentication is off, leave the caller out of the log entry, so that older releases can
@@ -210,7 +210,7 @@ impl Api {
             );
             self.write_as_system(&Command::Alarm { alarm, is_on: true }).await;
         }
-        refusal::refused(&kv::Refusal::NoSpace)
+        rejection::rejected(&kv::KvError::NoSpace)
     }
 
     pub(crate) async fn read(
@@ -219,7 +219,7 @@ impl Api {
         query: Query,
         stale_allowed: bool,
     ) -> Result<Done, Status> {
-        check::query(&query, self.limits.txn_ops).map_err(|why| refusal::refused(&why))?;
+        check::query(&query, self.limits.txn_ops).map_err(|why| rejection::rejected(&why))?;
         let query = (caller.clone(), query);
         let outcome =
             if stale_allowed { self.handle.stale(query).await } else { self.handle.read(query).await };
@@ -232,15 +232,15 @@ impl Api {
             Outcome::Leads(_) | Outcome::Members(_) => {
                 Err(Status::internal("the replica returned an unexpected outcome"))
             }
-            Outcome::Failed(why) => Err(refusal::failed(why)),
-            Outcome::Unknown(why) => Err(refusal::unknown(why)),
+            Outcome::Failed(why) => Err(rejection::failed(why)),
+            Outcome::Unknown(why) => Err(rejection::unknown(why)),
         }
     }
 
     fn done(&self, reply: AuthReply) -> Result<Done, Status> {
         match reply {
             AuthReply::Store(reply) => {
-                let answer = reply.result.map_err(|why| refusal::refused(&why))?;
+                let answer = reply.result.map_err(|why| rejection::rejected(&why))?;
                 Ok(Done { header: self.header(reply.revision), answer })
             }
             AuthReply::Rejected(error) => Err(auth_error(error)),

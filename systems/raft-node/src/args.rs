@@ -19,7 +19,7 @@ use crate::auth::AuthFlags;
 use crate::configuration::Sources;
 use crate::limits::{Limits, Quota};
 use crate::recover::Recover;
-use crate::refusal::MAX_REQUEST;
+use crate::rejection::MAX_REQUEST;
 use crate::storage::StorageFlags;
 use crate::tls::TlsFlags;
 

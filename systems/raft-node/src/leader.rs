@@ -16,7 +16,7 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 
 use crate::api::Api;
-use crate::refusal;
+use crate::rejection;
 use crate::services::Services;
 
 /// The gRPC metadata key with which a client requires a leader.
@@ -39,9 +39,9 @@ pub(crate) async fn wait_until_caught_up(services: &Services, uri: &http::Uri) -
         Some(Ok(())) => Ok(()),
         // Report a timeout on a stream, because "no leader" would make the client abandon its watches and
         // leases instead of reopening the stream.
-        Some(Err(_)) if is_stream(uri) => Err(refusal::failed(Failed::ReadTimeout)),
-        Some(Err(_)) => Err(refusal::failed(Failed::NoLeader)),
-        None => Err(refusal::stopped()),
+        Some(Err(_)) if is_stream(uri) => Err(rejection::failed(Failed::ReadTimeout)),
+        Some(Err(_)) => Err(rejection::failed(Failed::NoLeader)),
+        None => Err(rejection::stopped()),
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) async fn lost(api: &Api, election: Duration) -> Status {
         tokio::time::sleep(election).await;
         misses = if api.has_leader() { 0 } else { misses + 1 };
     }
-    refusal::failed(Failed::NoLeader)
+    rejection::failed(Failed::NoLeader)
 }
 
 /// Middleware that rejects requests that require a leader while there is none.
@@ -80,7 +80,7 @@ where
         // Let a stream wait for the first leader after a start.
         let waits = || !self.1.api.handle().has_caught_up() && is_stream(request.uri());
         if is_required(request.headers()) && !self.1.api.has_leader() && !waits() {
-            return Either::Right(future::ready(Ok(refusal::failed(Failed::NoLeader).into_http())));
+            return Either::Right(future::ready(Ok(rejection::failed(Failed::NoLeader).into_http())));
         }
         Either::Left(self.0.call(request))
     }

@@ -1,7 +1,7 @@
 //! The `raft-node` server, a replicated key-value store with the etcd v3 API.
 //!
 //! Other crates provide consensus ([`raft`]), the store ([`kv`]), the log ([`replica`]) and networking
-//! ([`node`]). This crate adds etcd's flags ([`args`]), messages ([`mapping`]), errors ([`refusal`]) and
+//! ([`node`]). This crate adds etcd's flags ([`args`]), messages ([`mapping`]), errors ([`rejection`]) and
 //! services ([`api`]). `etcdctl` and other etcd clients work unmodified, and the harness tests this server
 //! and etcd with the same adapter.
 //!
@@ -47,7 +47,7 @@ mod outgoing;
 mod place;
 mod probes;
 mod recover;
-mod refusal;
+mod rejection;
 pub mod request_id;
 pub mod saved;
 mod serve;
@@ -207,7 +207,7 @@ fn end_with_full_disk(why: &dyn std::fmt::Display) -> u8 {
 fn exit_code(why: &ServeError) -> u8 {
     use node::StartError;
     match why {
-        ServeError::Place(Misplaced::Silence(silence)) if !silence.strangers => OTHER,
+        ServeError::Place(Misplaced::NoRoster(error)) if !error.strangers => OTHER,
         ServeError::Place(Misplaced::Folder { source, .. }) if source.kind() == ErrorKind::InvalidData => {
             DATA_LOST
         }

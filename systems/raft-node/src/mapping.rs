@@ -14,7 +14,7 @@ use kv::{
 use wire::etcdserverpb as pb;
 use wire::mvccpb;
 
-use crate::refusal::Rejected;
+use crate::rejection::Rejected;
 
 // --- requests -----------------------------------------------------------------------------------
 

@@ -28,7 +28,7 @@ use tonic::codegen::http::Extensions;
 use tonic::{Response, Status};
 
 use crate::auth::Client;
-use crate::refusal;
+use crate::rejection;
 use crate::services::LongCalls;
 
 /// Responses of up to this many bytes don't count toward the memory budget for unsent responses. With about a
@@ -67,9 +67,9 @@ impl Budget {
             return Ok(Response::new(message));
         }
         if size > MAX_RESPONSE_SIZE {
-            return Err(refusal::unsendable(size, MAX_RESPONSE_SIZE));
+            return Err(rejection::unsendable(size, MAX_RESPONSE_SIZE));
         }
-        let permit = self.reserve(size).ok_or_else(|| refusal::failed(replica::Failed::Busy))?;
+        let permit = self.reserve(size).ok_or_else(|| rejection::failed(replica::Failed::Busy))?;
         Ok(held(message, Reservation::new(Some(permit), size, Arc::clone(unsent))))
     }
 
@@ -85,7 +85,7 @@ impl Budget {
             return Ok(Response::new(message));
         }
         if size > MAX_RESPONSE_SIZE {
-            return Err(refusal::executed(size, MAX_RESPONSE_SIZE));
+            return Err(rejection::executed(size, MAX_RESPONSE_SIZE));
         }
         Ok(held(message, Reservation::new(self.reserve(size), size, Arc::clone(unsent))))
     }
@@ -258,8 +258,8 @@ mod tests {
         let (budget, unsent) = (Budget::of(1 << 20), Arc::default());
         let first = budget.answer(&unsent, message(600 << 10)).unwrap();
         assert!(unsent.waiting() > 600 << 10);
-        let refused = budget.answer(&unsent, message(600 << 10)).unwrap_err();
-        assert_eq!(refused.message(), "etcdserver: too many requests");
+        let rejected = budget.answer(&unsent, message(600 << 10)).unwrap_err();
+        assert_eq!(rejected.message(), "etcdserver: too many requests");
         assert!(budget.answer(&unsent, message(100)).is_ok(), "small responses are not counted");
         drop(first);
         assert_eq!(unsent.waiting(), 0);

@@ -9,7 +9,7 @@ use raft::{RequestId, SessionId};
 use sha2::{Digest as _, Sha256};
 use tonic::metadata::MetadataMap;
 
-use crate::refusal::Rejected;
+use crate::rejection::Rejected;
 
 /// The gRPC metadata key under which a client sends a request ID.
 pub const KEY: &str = "raft-node-request-id";

@@ -36,7 +36,7 @@ use crate::leader::Led;
 use crate::metrics::Latest;
 use crate::outgoing::{self, MAX_RESPONSE_SIZE};
 use crate::place::{self, Misplaced, Place};
-use crate::refusal;
+use crate::rejection;
 use crate::services::Services;
 use crate::space::{self, Shrinkage};
 use crate::tls::Ports;
@@ -274,7 +274,7 @@ fn open(clients: Vec<Accept>, services: &Services, certificates_name_users: bool
             .layer(tower::util::MapResponseLayer::new(outgoing::hold))
             .layer(layer_with(Arc::clone(&shared), Gateway))
             .layer(layer_with(Arc::clone(calls), Counted))
-            .layer(tower::util::MapResponseLayer::new(refusal::too_long))
+            .layer(tower::util::MapResponseLayer::new(rejection::too_long))
             .layer(Names("raft-node"))
             .layer(layer_with(Arc::clone(&shared), Led))
             .layer(layer_with(Arc::clone(&shared), |services, shared| Gate { services, shared }))

@@ -13,7 +13,7 @@ use node::Handle;
 use tokio::sync::Notify;
 use tonic::Status;
 
-use crate::refusal;
+use crate::rejection;
 
 /// All watches of a node.
 #[derive(Default)]
@@ -81,7 +81,7 @@ impl WatchStream {
             // Skip the work if the client closed the stream while this closure was queued.
             state.open.contains_key(&id).then(|| (work(&mut state.watchers, machine, id), revision))
         };
-        self.node.inspect(work).await.flatten().ok_or_else(refusal::stopped)
+        self.node.inspect(work).await.flatten().ok_or_else(rejection::stopped)
     }
 
     pub(crate) async fn create(

@@ -12,8 +12,8 @@ use bytes::{Buf, BufMut, Bytes};
 use crate::checkpoint::Checkpoint;
 use crate::entry::{Entry, Payload, Proposal, Request, Suffix, Wanted};
 use crate::ids::{EntryId, Index, NodeId, RequestId, SessionId, Term, Wall};
-use crate::interface::{Refusal, Unchanged};
-use crate::membership::{Change, Membership, Unfit};
+use crate::interface::{RequestError, Unchanged};
+use crate::membership::{Change, ChangeError, Membership};
 use crate::message::{Envelope, Message};
 use crate::quorum::Voters;
 
@@ -117,7 +117,7 @@ const HEARTBEAT_REPLY: u8 = 9;
 const OUTDATED: u8 = 10;
 const FORWARD: u8 = 11;
 const FORWARD_READ: u8 = 12;
-const REFUSED: u8 = 13;
+const REJECTED: u8 = 13;
 const READ_AT: u8 = 14;
 const TIMEOUT_NOW: u8 = 15;
 const SNAPSHOT: u8 = 16;
@@ -185,10 +185,10 @@ fn put_message(message: &Message, out: &mut Vec<u8>) {
             out.put_u8(FORWARD_READ);
             put_request_ids(ids, out);
         }
-        Message::Refused { ids, why } => {
-            out.put_u8(REFUSED);
+        Message::Rejected { ids, why } => {
+            out.put_u8(REJECTED);
             put_request_ids(ids, out);
-            put_refusal(*why, out);
+            put_error(*why, out);
         }
         Message::ReadAt { ids, index } => {
             out.put_u8(READ_AT);
@@ -250,7 +250,7 @@ fn get_message(from: &mut Bytes) -> Result<Message, Malformed> {
             })?,
         },
         FORWARD_READ => Message::ForwardRead { ids: get_list(from, get_request_id)? },
-        REFUSED => Message::Refused { ids: get_list(from, get_request_id)?, why: get_refusal(from)? },
+        REJECTED => Message::Rejected { ids: get_list(from, get_request_id)?, why: get_error(from)? },
         READ_AT => Message::ReadAt { ids: get_list(from, get_request_id)?, index: Index(get_u64(from)?) },
         TIMEOUT_NOW => Message::TimeoutNow,
         SNAPSHOT => Message::Snapshot { checkpoint: decode_checkpoint(from)? },
@@ -422,28 +422,28 @@ fn get_change(from: &mut Bytes) -> Result<Change, Malformed> {
 
 // --- rejections: a kind byte and two numbers ----------------------------------------------------
 
-fn put_refusal(why: Refusal, out: &mut Vec<u8>) {
+fn put_error(why: RequestError, out: &mut Vec<u8>) {
     let (kind, a, b) = match why {
-        Refusal::NoLeader => (0, 0, 0),
-        Refusal::NotLeader => (1, 0, 0),
-        Refusal::Full => (2, 0, 0),
-        Refusal::TooLarge => (3, 0, 0),
-        Refusal::Transferring => (4, 0, 0),
-        Refusal::BadTransferee(node) => (5, node.0, 0),
-        Refusal::Untransferred => (6, 0, 0),
-        Refusal::Change(Unchanged::Early) => (7, 0, 0),
-        Refusal::Change(Unchanged::Pending) => (8, 0, 0),
-        Refusal::Change(Unchanged::Behind(node)) => (9, node.0, 0),
-        Refusal::Change(Unchanged::NoQuorum { heard, needed }) => (10, heard, needed),
-        Refusal::Change(Unchanged::Outdated) => (18, 0, 0),
-        Refusal::Change(Unchanged::Unfit(unfit)) => match unfit {
-            Unfit::Nothing => (11, 0, 0),
-            Unfit::Joint => (12, 0, 0),
-            Unfit::Stranger(node) => (13, node.0, 0),
-            Unfit::NoLearner(node) => (14, node.0, 0),
-            Unfit::NoVoter(node) => (15, node.0, 0),
-            Unfit::LastVoter => (16, 0, 0),
-            Unfit::Full => (17, 0, 0),
+        RequestError::NoLeader => (0, 0, 0),
+        RequestError::NotLeader => (1, 0, 0),
+        RequestError::Full => (2, 0, 0),
+        RequestError::TooLarge => (3, 0, 0),
+        RequestError::Transferring => (4, 0, 0),
+        RequestError::BadTransferee(node) => (5, node.0, 0),
+        RequestError::Untransferred => (6, 0, 0),
+        RequestError::Change(Unchanged::Early) => (7, 0, 0),
+        RequestError::Change(Unchanged::Pending) => (8, 0, 0),
+        RequestError::Change(Unchanged::Behind(node)) => (9, node.0, 0),
+        RequestError::Change(Unchanged::NoQuorum { heard, needed }) => (10, heard, needed),
+        RequestError::Change(Unchanged::Outdated) => (18, 0, 0),
+        RequestError::Change(Unchanged::Unfit(change_error)) => match change_error {
+            ChangeError::Nothing => (11, 0, 0),
+            ChangeError::Joint => (12, 0, 0),
+            ChangeError::Stranger(node) => (13, node.0, 0),
+            ChangeError::NoLearner(node) => (14, node.0, 0),
+            ChangeError::NoVoter(node) => (15, node.0, 0),
+            ChangeError::LastVoter => (16, 0, 0),
+            ChangeError::Full => (17, 0, 0),
         },
     };
     out.put_u8(kind);
@@ -451,33 +451,33 @@ fn put_refusal(why: Refusal, out: &mut Vec<u8>) {
     out.put_u16_le(b);
 }
 
-fn get_refusal(from: &mut Bytes) -> Result<Refusal, Malformed> {
+fn get_error(from: &mut Bytes) -> Result<RequestError, Malformed> {
     let (kind, a, b) = (get_u8(from)?, get_u16(from)?, get_u16(from)?);
     let node = NodeId(a);
     let why = match kind {
-        0 => Refusal::NoLeader,
-        1 => Refusal::NotLeader,
-        2 => Refusal::Full,
-        3 => Refusal::TooLarge,
-        4 => Refusal::Transferring,
-        5 => Refusal::BadTransferee(node),
-        6 => Refusal::Untransferred,
-        7 => Refusal::Change(Unchanged::Early),
-        8 => Refusal::Change(Unchanged::Pending),
-        9 => Refusal::Change(Unchanged::Behind(node)),
-        10 => Refusal::Change(Unchanged::NoQuorum { heard: a, needed: b }),
-        11 => Refusal::Change(Unfit::Nothing.into()),
-        12 => Refusal::Change(Unfit::Joint.into()),
-        13 => Refusal::Change(Unfit::Stranger(node).into()),
-        14 => Refusal::Change(Unfit::NoLearner(node).into()),
-        15 => Refusal::Change(Unfit::NoVoter(node).into()),
-        16 => Refusal::Change(Unfit::LastVoter.into()),
-        17 => Refusal::Change(Unfit::Full.into()),
-        18 => Refusal::Change(Unchanged::Outdated),
+        0 => RequestError::NoLeader,
+        1 => RequestError::NotLeader,
+        2 => RequestError::Full,
+        3 => RequestError::TooLarge,
+        4 => RequestError::Transferring,
+        5 => RequestError::BadTransferee(node),
+        6 => RequestError::Untransferred,
+        7 => RequestError::Change(Unchanged::Early),
+        8 => RequestError::Change(Unchanged::Pending),
+        9 => RequestError::Change(Unchanged::Behind(node)),
+        10 => RequestError::Change(Unchanged::NoQuorum { heard: a, needed: b }),
+        11 => RequestError::Change(ChangeError::Nothing.into()),
+        12 => RequestError::Change(ChangeError::Joint.into()),
+        13 => RequestError::Change(ChangeError::Stranger(node).into()),
+        14 => RequestError::Change(ChangeError::NoLearner(node).into()),
+        15 => RequestError::Change(ChangeError::NoVoter(node).into()),
+        16 => RequestError::Change(ChangeError::LastVoter.into()),
+        17 => RequestError::Change(ChangeError::Full.into()),
+        18 => RequestError::Change(Unchanged::Outdated),
         kind => return Err(Malformed::Kind { what: "refusal", kind }),
     };
     let mut again = Vec::with_capacity(5);
-    put_refusal(why, &mut again);
+    put_error(why, &mut again);
     let same = again[1..] == [a.to_le_bytes(), b.to_le_bytes()].concat();
     if same { Ok(why) } else { Err(Malformed::Kind { what: "rejection with extra fields", kind }) }
 }

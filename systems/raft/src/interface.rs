@@ -14,7 +14,7 @@ use std::fmt;
 use crate::checkpoint::Checkpoint;
 use crate::entry::{Entry, Proposal, Suffix};
 use crate::ids::{EntryId, Index, NodeId, RequestId, Term};
-use crate::membership::Unfit;
+use crate::membership::ChangeError;
 use crate::message::Envelope;
 
 /// The term and vote, which must survive a restart (Figure 2, "persistent state").
@@ -146,11 +146,11 @@ pub enum Answer {
     },
     /// The request was rejected. A forwarded proposal may still be committed after a rejection, because the
     /// network may have duplicated the message, and the leader may accept the other copy.
-    Refused {
+    Rejected {
         /// The ID of the rejected request.
         id: RequestId,
         /// The reason for the rejection.
-        why: Refusal,
+        why: RequestError,
     },
     /// The read can be served once the state machine has applied `index`.
     ReadAt {
@@ -170,7 +170,7 @@ pub enum Answer {
 
 /// The reason why a proposal, read or leadership transfer was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum RequestError {
     /// This node doesn't know of a leader.
     #[error("no leader")]
     NoLeader,
@@ -202,7 +202,7 @@ pub enum Refusal {
 pub enum Unchanged {
     /// The change itself is invalid.
     #[error(transparent)]
-    Unfit(#[from] Unfit),
+    Unfit(#[from] ChangeError),
     /// The new leader has not yet committed an entry of its term, so it does not know the commit index.
     #[error("the leader has not committed anything yet")]
     Early,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use crate::entry::{Entry, Payload, Proposal, Request, Suffix, Wanted};
 use crate::ids::{EntryId, Index, NodeId, RequestId};
-use crate::interface::{Answer, Diverged, Output, Refusal, Timer, Unchanged};
+use crate::interface::{Answer, Diverged, Output, RequestError, Timer, Unchanged};
 use crate::lease::LeaderLease;
 use crate::membership::Membership;
 use crate::message::Message;
@@ -54,7 +54,7 @@ impl Leader {
     /// Rejects all pending reads.
     pub(crate) fn reject_reads(self, node: &Raft, out: &mut Output) {
         for (origin, ids) in self.reads.into_batches() {
-            node.reject(origin, ids, Refusal::NotLeader, out);
+            node.reject(origin, ids, RequestError::NotLeader, out);
         }
     }
 }
@@ -69,11 +69,17 @@ impl Raft {
     }
 
     /// Rejects requests. `origin` is the node that forwarded them, or `None` if they came from local clients.
-    pub(crate) fn reject(&self, origin: Option<NodeId>, ids: Vec<RequestId>, why: Refusal, out: &mut Output) {
+    pub(crate) fn reject(
+        &self,
+        origin: Option<NodeId>,
+        ids: Vec<RequestId>,
+        why: RequestError,
+        out: &mut Output,
+    ) {
         match origin {
-            Some(node) if !ids.is_empty() => self.send_now(node, Message::Refused { ids, why }, out),
+            Some(node) if !ids.is_empty() => self.send_now(node, Message::Rejected { ids, why }, out),
             Some(_) => {}
-            None => out.answer.extend(ids.into_iter().map(|id| Answer::Refused { id, why })),
+            None => out.answer.extend(ids.into_iter().map(|id| Answer::Rejected { id, why })),
         }
     }
 
@@ -87,7 +93,7 @@ impl Raft {
                     self.send_now(leader, Message::Forward { proposals }, out);
                 }
             }
-            None => self.reject(None, ids().collect(), Refusal::NoLeader, out),
+            None => self.reject(None, ids().collect(), RequestError::NoLeader, out),
         }
     }
 
@@ -98,13 +104,13 @@ impl Raft {
             self.append_proposals(Some(from), proposals, out);
         } else {
             let ids = proposals.iter().map(|proposal| proposal.request.id).collect();
-            self.reject(Some(from), ids, Refusal::NotLeader, out);
+            self.reject(Some(from), ids, RequestError::NotLeader, out);
         }
     }
 
     /// Appends the valid proposals as one batch, and rejects the rest.
     fn append_proposals(&mut self, origin: Option<NodeId>, proposals: Vec<Proposal>, out: &mut Output) {
-        let mut rejected: BTreeMap<Refusal, Vec<RequestId>> = BTreeMap::new();
+        let mut rejected: BTreeMap<RequestError, Vec<RequestId>> = BTreeMap::new();
         let mut accepted = Vec::new();
         let mut has_change = false;
         // Check each proposal separately, so that an invalid proposal doesn't fail the whole batch.
@@ -146,13 +152,13 @@ impl Raft {
 
     /// Converts a client's request to an entry payload, or returns the reason why the leader can't accept it
     /// now.
-    fn payload_for(&self, wanted: Wanted) -> Result<Payload, Refusal> {
-        let Standing::Leader(leader) = &self.standing else { return Err(Refusal::NotLeader) };
+    fn payload_for(&self, wanted: Wanted) -> Result<Payload, RequestError> {
+        let Standing::Leader(leader) = &self.standing else { return Err(RequestError::NotLeader) };
         if self.gives_away() {
-            return Err(Refusal::Transferring);
+            return Err(RequestError::Transferring);
         }
         if leader.uncommitted >= self.config.uncommitted_bytes {
-            return Err(Refusal::Full);
+            return Err(RequestError::Full);
         }
         let payload = match wanted {
             Wanted::Session => Payload::OpenSession,
@@ -161,7 +167,7 @@ impl Raft {
                 Payload::Membership(Arc::new(self.membership_after(leader, &changes)?))
             }
         };
-        if payload.weight() > self.config.entry_bytes { Err(Refusal::TooLarge) } else { Ok(payload) }
+        if payload.weight() > self.config.entry_bytes { Err(RequestError::TooLarge) } else { Ok(payload) }
     }
 
     pub(crate) fn append_noop(&mut self, out: &mut Output) {

@@ -63,14 +63,14 @@ pub use checkpoint::Checkpoint;
 pub use entry::{Command, Entry, Payload, Proposal, Request, Suffix, Wanted};
 pub use ids::{EntryId, Index, Mono, NodeId, Now, RequestId, SessionId, Term, Wall};
 pub use interface::{
-    Answer, Diverged, HardState, Input, Offer, Output, Persist, PersistId, Refusal, Role, Timer, Timers,
+    Answer, Diverged, HardState, Input, Offer, Output, Persist, PersistId, RequestError, Role, Timer, Timers,
     Unchanged,
 };
 pub use invariants::{Invariants, Property, Violation};
 pub use lease::Lease;
 pub use log::Log;
 pub use machine::StateMachine;
-pub use membership::{Change, Membership, Unfit};
+pub use membership::{Change, ChangeError, Membership};
 pub use message::{Envelope, Message};
 pub use progress::Window;
 pub use quorum::Voters;

@@ -90,7 +90,7 @@ pub enum Change {
 
 /// The reason why a membership change is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
-pub enum Unfit {
+pub enum ChangeError {
     /// The request has no changes.
     #[error("no change is asked for")]
     Nothing,
@@ -220,12 +220,12 @@ impl Membership {
     ///
     /// # Errors
     /// Returns an error if any change is invalid. In that case, none of the changes are applied.
-    pub fn change(&self, changes: &[Change]) -> Result<Membership, Unfit> {
+    pub fn change(&self, changes: &[Change]) -> Result<Membership, ChangeError> {
         if self.is_joint() {
-            return Err(Unfit::Joint);
+            return Err(ChangeError::Joint);
         }
         if changes.is_empty() {
-            return Err(Unfit::Nothing);
+            return Err(ChangeError::Nothing);
         }
         // Work on a copy, so that an invalid change has no effect.
         let mut next = self.clone();
@@ -235,11 +235,11 @@ impl Membership {
         }
         // Check the limits only at the end, since the intermediate states never take effect.
         if voters.is_empty() {
-            return Err(Unfit::LastVoter);
+            return Err(ChangeError::LastVoter);
         }
         next.voters = Voters::new(voters);
         if next.nodes().len() > MEMBERS {
-            return Err(Unfit::Full);
+            return Err(ChangeError::Full);
         }
         // If more than one voter changes, the old and new majorities may not overlap, so use joint consensus.
         let moved = self.voters.iter().filter(|node| !next.voters.contains(*node)).count()
@@ -249,7 +249,7 @@ impl Membership {
         Ok(next)
     }
 
-    fn apply(&mut self, change: &Change, voters: &mut BTreeSet<NodeId>) -> Result<(), Unfit> {
+    fn apply(&mut self, change: &Change, voters: &mut BTreeSet<NodeId>) -> Result<(), ChangeError> {
         match change {
             Change::AddVoter { context } => {
                 let node = self.next_id()?;
@@ -265,21 +265,23 @@ impl Membership {
                 voters.insert(*node);
             }
             Change::Promote(node) => {
-                return Err(self.unless_unknown(*node, voters, Unfit::NoLearner(*node)));
+                return Err(self.unless_unknown(*node, voters, ChangeError::NoLearner(*node)));
             }
             Change::Demote(node) if voters.remove(node) => {
                 self.learners.insert(*node);
             }
-            Change::Demote(node) => return Err(self.unless_unknown(*node, voters, Unfit::NoVoter(*node))),
+            Change::Demote(node) => {
+                return Err(self.unless_unknown(*node, voters, ChangeError::NoVoter(*node)));
+            }
             Change::Remove(node) => {
                 if !voters.remove(node) && !self.learners.remove(node) {
-                    return Err(Unfit::Stranger(*node));
+                    return Err(ChangeError::Stranger(*node));
                 }
             }
             Change::Since(_) => {}
             Change::Describe { node, context } => {
                 if !voters.contains(node) && !self.learners.contains(node) {
-                    return Err(Unfit::Stranger(*node));
+                    return Err(ChangeError::Stranger(*node));
                 }
                 self.contexts.insert(*node, context.clone());
             }
@@ -287,14 +289,14 @@ impl Membership {
         Ok(())
     }
 
-    fn unless_unknown(&self, node: NodeId, voters: &BTreeSet<NodeId>, otherwise: Unfit) -> Unfit {
+    fn unless_unknown(&self, node: NodeId, voters: &BTreeSet<NodeId>, otherwise: ChangeError) -> ChangeError {
         let known = voters.contains(&node) || self.learners.contains(&node);
-        if known { otherwise } else { Unfit::Stranger(node) }
+        if known { otherwise } else { ChangeError::Stranger(node) }
     }
 
     /// Allocates the next node ID.
-    fn next_id(&mut self) -> Result<NodeId, Unfit> {
-        self.last = NodeId(self.last.0.checked_add(1).ok_or(Unfit::Full)?);
+    fn next_id(&mut self) -> Result<NodeId, ChangeError> {
+        self.last = NodeId(self.last.0.checked_add(1).ok_or(ChangeError::Full)?);
         Ok(self.last)
     }
 
@@ -381,7 +383,7 @@ mod tests {
         assert!(!joint.decide(&nodes(&[3, 4])), "one of the old is not enough");
         let has = |node: NodeId| [9_u64, 7, 5, 3][usize::from(node.0) - 1];
         assert_eq!(joint.reached(has), 3, "n3 and n4 have 3; n1 and n2 have 7");
-        assert_eq!(joint.change(&[voter()]), Err(Unfit::Joint));
+        assert_eq!(joint.change(&[voter()]), Err(ChangeError::Joint));
         assert_eq!(joint.end().unwrap().to_string(), "n3 n4 learning n2");
         assert_eq!(three().end(), None);
     }
@@ -412,16 +414,16 @@ mod tests {
     #[test]
     fn invalid_changes_rejected() {
         let cluster = three().change(&[learner()]).unwrap();
-        let refused = |changes: &[Change]| cluster.change(changes).unwrap_err();
-        assert_eq!(refused(&[]), Unfit::Nothing);
-        assert_eq!(refused(&[Change::Promote(NodeId(1))]), Unfit::NoLearner(NodeId(1)));
-        assert_eq!(refused(&[Change::Promote(NodeId(9))]), Unfit::Stranger(NodeId(9)));
-        assert_eq!(refused(&[Change::Demote(NodeId(4))]), Unfit::NoVoter(NodeId(4)));
-        assert_eq!(refused(&[Change::Remove(NodeId(9))]), Unfit::Stranger(NodeId(9)));
+        let rejected = |changes: &[Change]| cluster.change(changes).unwrap_err();
+        assert_eq!(rejected(&[]), ChangeError::Nothing);
+        assert_eq!(rejected(&[Change::Promote(NodeId(1))]), ChangeError::NoLearner(NodeId(1)));
+        assert_eq!(rejected(&[Change::Promote(NodeId(9))]), ChangeError::Stranger(NodeId(9)));
+        assert_eq!(rejected(&[Change::Demote(NodeId(4))]), ChangeError::NoVoter(NodeId(4)));
+        assert_eq!(rejected(&[Change::Remove(NodeId(9))]), ChangeError::Stranger(NodeId(9)));
         let all = [1, 2, 3].map(|id| Change::Remove(NodeId(id)));
-        assert_eq!(refused(&all), Unfit::LastVoter);
+        assert_eq!(rejected(&all), ChangeError::LastVoter);
         let crowd = vec![learner(); MEMBERS];
-        assert_eq!(refused(&crowd), Unfit::Full);
+        assert_eq!(rejected(&crowd), ChangeError::Full);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::checkpoint::Checkpoint;
 use crate::entry::{Proposal, Suffix};
 use crate::ids::{EntryId, Index, NodeId, RequestId, Term};
-use crate::interface::Refusal;
+use crate::interface::RequestError;
 
 /// A message with its sender, receiver and term.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -100,11 +100,11 @@ pub enum Message {
         ids: Vec<RequestId>,
     },
     /// Rejects forwarded proposals or reads.
-    Refused {
+    Rejected {
         /// The IDs of the rejected requests.
         ids: Vec<RequestId>,
         /// The reason for the rejection.
-        why: Refusal,
+        why: RequestError,
     },
     /// The reply to `ForwardRead`. The receiver can serve the reads once it has applied `index`.
     ReadAt {
@@ -187,7 +187,7 @@ impl fmt::Display for Message {
             Message::Outdated => f.write_str("Outdated"),
             Message::Forward { proposals } => write!(f, "Forward {}", proposals.len()),
             Message::ForwardRead { ids } => write!(f, "ForwardRead {}", ids.len()),
-            Message::Refused { ids, why } => write!(f, "Refused {}: {why}", ids.len()),
+            Message::Rejected { ids, why } => write!(f, "Refused {}: {why}", ids.len()),
             Message::ReadAt { ids, index } => write!(f, "ReadAt {} index={index}", ids.len()),
             Message::TimeoutNow => f.write_str("TimeoutNow"),
             Message::Snapshot { checkpoint } => write!(f, "Snapshot {checkpoint}"),

@@ -244,7 +244,7 @@ impl Raft {
         match message {
             Message::Forward { proposals } => self.on_forward(from, proposals, out),
             Message::ForwardRead { ids } => self.on_forward_read(from, ids, out),
-            Message::Refused { ids, why } => self.reject(None, ids, why, out),
+            Message::Rejected { ids, why } => self.reject(None, ids, why, out),
             Message::ReadAt { ids, index } => self.on_read_at(ids, index, out),
             Message::RequestPreVote { .. }
             | Message::RequestVote { .. }

@@ -19,7 +19,7 @@
 use std::collections::BTreeMap;
 
 use crate::ids::{Index, NodeId, RequestId};
-use crate::interface::{Answer, Output, Refusal};
+use crate::interface::{Answer, Output, RequestError};
 use crate::message::Message;
 use crate::raft::{Raft, Standing};
 use crate::rules;
@@ -69,7 +69,7 @@ impl Raft {
                 out.answer.extend(ids.iter().map(|id| Answer::Forwarded { id: *id, to: leader }));
                 self.send_now(leader, Message::ForwardRead { ids }, out);
             }
-            None => self.reject(None, ids, Refusal::NoLeader, out),
+            None => self.reject(None, ids, RequestError::NoLeader, out),
         }
     }
 
@@ -77,7 +77,7 @@ impl Raft {
         if self.leader_state().is_some() {
             self.start_read(Some(from), ids, out);
         } else {
-            self.reject(Some(from), ids, Refusal::NotLeader, out);
+            self.reject(Some(from), ids, RequestError::NotLeader, out);
         }
     }
 
@@ -95,7 +95,7 @@ impl Raft {
         let now = self.now.mono;
         let Some(leader) = self.leader_state() else { return };
         if leader.reads.count() + ids.len() > MAX_WAITING {
-            self.reject(origin, ids, Refusal::Full, out);
+            self.reject(origin, ids, RequestError::Full, out);
             return;
         }
         // While the lease is valid, no other node can be leader, so the reads need no confirmation.

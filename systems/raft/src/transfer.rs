@@ -10,7 +10,7 @@
 //! stops using its lease for the rest of the term.
 
 use crate::ids::{NodeId, RequestId};
-use crate::interface::{Answer, Output, Refusal, Timer};
+use crate::interface::{Answer, Output, RequestError, Timer};
 use crate::leader::Leader;
 use crate::message::Message;
 use crate::raft::{Raft, Standing};
@@ -35,15 +35,15 @@ impl Raft {
     pub(crate) fn transfer(&mut self, id: RequestId, to: Option<NodeId>, out: &mut Output) {
         let to = to.or_else(|| self.most_up_to_date_voter());
         match (self.leader(), to) {
-            (None, _) => self.reject(None, vec![id], Refusal::NoLeader, out),
+            (None, _) => self.reject(None, vec![id], RequestError::NoLeader, out),
             (Some(leader), Some(to)) if leader == to => out.answer.push(Answer::Transferred { id, to }),
             (Some(leader), _) if leader != self.config.id => {
-                self.reject(None, vec![id], Refusal::NotLeader, out);
+                self.reject(None, vec![id], RequestError::NotLeader, out);
             }
             (_, Some(to)) if self.membership.votes(to) => self.begin_transfer(id, to, out),
-            (_, Some(to)) => self.reject(None, vec![id], Refusal::BadTransferee(to), out),
+            (_, Some(to)) => self.reject(None, vec![id], RequestError::BadTransferee(to), out),
             // The request named no target, and there is no other live voter to choose.
-            (_, None) => self.reject(None, vec![id], Refusal::Untransferred, out),
+            (_, None) => self.reject(None, vec![id], RequestError::Untransferred, out),
         }
     }
 
@@ -62,7 +62,7 @@ impl Raft {
             other => {
                 let before = other.replace(Transfer { to, ids: vec![id], called: false });
                 let ids = before.map_or_else(Vec::new, |before| before.ids);
-                self.reject(None, ids, Refusal::Untransferred, out);
+                self.reject(None, ids, RequestError::Untransferred, out);
                 out.arm.insert(Timer::Transfer);
                 self.send_timeout_now_if_ready(to, out);
                 self.send_append(to, out);
@@ -93,7 +93,7 @@ impl Raft {
     pub(crate) fn finish_transfer(&mut self, leader: NodeId, out: &mut Output) {
         let Some(transfer) = self.transfer.take() else { return };
         if leader == self.config.id {
-            self.reject(None, transfer.ids, Refusal::Untransferred, out);
+            self.reject(None, transfer.ids, RequestError::Untransferred, out);
         } else {
             out.answer.extend(transfer.ids.into_iter().map(|id| Answer::Transferred { id, to: leader }));
         }
@@ -102,7 +102,7 @@ impl Raft {
     pub(crate) fn on_transfer_timeout(&mut self, out: &mut Output) {
         let rules = self.rules();
         if let Some(transfer) = self.transfer.take_if(|_| rules.transfer_ends()) {
-            self.reject(None, transfer.ids, Refusal::Untransferred, out);
+            self.reject(None, transfer.ids, RequestError::Untransferred, out);
         }
     }
 
@@ -110,7 +110,7 @@ impl Raft {
     pub(crate) fn cancel_transfer_to_non_voter(&mut self, out: &mut Output) {
         let membership = self.membership.clone();
         if let Some(transfer) = self.transfer.take_if(|transfer| !membership.votes(transfer.to)) {
-            self.reject(None, transfer.ids, Refusal::BadTransferee(transfer.to), out);
+            self.reject(None, transfer.ids, RequestError::BadTransferee(transfer.to), out);
         }
     }
 }

@@ -51,7 +51,7 @@ pub(crate) struct Fetching {
     /// the snapshot file itself is being fetched.
     missing: Option<VecDeque<(u64, Attachment)>>,
     /// The number of consecutive members that couldn't send the next piece of the current attachment.
-    refused: usize,
+    rejected: usize,
 }
 
 impl Fetching {
@@ -110,7 +110,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
                 total: None,
                 tries: 0,
                 missing: None,
-                refused: 0,
+                rejected: 0,
             });
             self.request_pieces(effects);
         }
@@ -212,7 +212,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let Some(fetching) = &mut self.snapshots.fetching else { return };
         while let Some(bytes) = fetching.window.take(fetching.received) {
             fetching.tries = 0;
-            fetching.refused = 0;
+            fetching.rejected = 0;
             fetching.writing = true;
             if fetching.attachment().is_some() {
                 fetching.received = self.wal.add_to_attachment(Source::Fetched, bytes);
@@ -299,7 +299,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let Some(missing) = &mut fetching.missing else { return };
         while missing.front().is_some_and(|(number, wanted)| self.wal.has_attachment(*number, *wanted)) {
             missing.pop_front();
-            fetching.refused = 0;
+            fetching.rejected = 0;
         }
         let Some((number, attachment)) = missing.front().copied() else {
             if self.config.bugs.has(Bug::InstallBeforeFiles) {
@@ -320,8 +320,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     fn ask_next_member(&mut self, effects: &mut Effects<M::Reply>) {
         let here = self.raft.id();
         let Some(fetching) = &mut self.snapshots.fetching else { return };
-        fetching.refused += 1;
-        if fetching.refused > fetching.checkpoint.membership.nodes().len() {
+        fetching.rejected += 1;
+        if fetching.rejected > fetching.checkpoint.membership.nodes().len() {
             return self.stop_fetching(Discarded::Gone);
         }
         fetching.select_next_member(here);

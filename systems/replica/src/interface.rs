@@ -10,7 +10,7 @@ use std::time::Duration;
 use raft::machine::Attachment;
 use raft::{
     Answer, Change, Checkpoint, Command, Diverged, Entry, EntryId, Envelope, Index, Input, Membership,
-    NodeId, Refusal, RequestId, Role, Term,
+    NodeId, RequestError, RequestId, Role, Term,
 };
 use wal::{Source, Ticket};
 
@@ -151,7 +151,7 @@ pub enum Failed {
     Busy,
     /// This node's Raft core rejected the call.
     #[error(transparent)]
-    Refused(Refusal),
+    Refused(RequestError),
     /// The call timed out before it was sent.
     #[error("not sent in time")]
     NotSent,
@@ -163,12 +163,12 @@ pub enum Failed {
     Halted,
 }
 
-impl From<Refusal> for Failed {
-    fn from(refusal: Refusal) -> Failed {
-        match refusal {
-            Refusal::NoLeader => Failed::NoLeader,
-            Refusal::NotLeader => Failed::LeaderChanged,
-            Refusal::Full => Failed::Busy,
+impl From<RequestError> for Failed {
+    fn from(rejection: RequestError) -> Failed {
+        match rejection {
+            RequestError::NoLeader => Failed::NoLeader,
+            RequestError::NotLeader => Failed::LeaderChanged,
+            RequestError::Full => Failed::Busy,
             other => Failed::Refused(other),
         }
     }
@@ -182,7 +182,7 @@ pub enum Unknown {
     LeaderChanged,
     /// The call was forwarded and rejected, but a duplicate may still be in flight.
     #[error("forwarded, and refused there: {0}")]
-    Refused(Refusal),
+    Refused(RequestError),
     /// The call timed out.
     #[error("no answer in time")]
     Timeout,

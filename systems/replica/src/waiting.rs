@@ -16,7 +16,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use raft::{Bug, Bugs, Entry, EntryId, Index, Mono, Refusal, RequestId};
+use raft::{Bug, Bugs, Entry, EntryId, Index, Mono, RequestError, RequestId};
 
 use crate::interface::{CallId, Failed, Outcome, Unknown};
 
@@ -145,15 +145,20 @@ impl<Q> Waiting<Q> {
     /// Completes a call that Raft rejected. If the call is a write that was forwarded to the leader, its
     /// outcome is unknown. The network may have duplicated the message, and the leader could still accept the
     /// duplicate.
-    pub(crate) fn refused<R: Clone>(&mut self, id: RequestId, refusal: Refusal, replies: &mut Replies<R>) {
-        let why = Failed::from(refusal);
+    pub(crate) fn rejected<R: Clone>(
+        &mut self,
+        id: RequestId,
+        rejection: RequestError,
+        replies: &mut Replies<R>,
+    ) {
+        let why = Failed::from(rejection);
         self.transferred(id, Outcome::Failed(why), replies);
         if let Some(read) = self.take_read(id) {
             replies.push((read.call, Outcome::Failed(why)));
         }
         let outcome = match self.writes.get(&id).map(|write| write.place) {
             Some(Place::Unsent) => Outcome::Failed(why),
-            Some(Place::Forwarded) => self.in_doubt(Unknown::Refused(refusal)),
+            Some(Place::Forwarded) => self.in_doubt(Unknown::Refused(rejection)),
             Some(Place::OwnLog) | None => return,
         };
         self.settle(id, &outcome, replies);

@@ -100,7 +100,7 @@ struct Tally {
     asked: OpKinds,
     acknowledged: OpKinds,
     /// The kinds of op that returned a rejection.
-    refused: OpKinds,
+    rejected: OpKinds,
 }
 
 impl Tally {
@@ -115,7 +115,7 @@ impl Tally {
     }
 
     fn answered<O: Operation>(&mut self, op: &O, ret: &O::Ret) {
-        if op.is_refused(ret) { self.refused.add(op) } else { self.acknowledged(op) }
+        if op.is_rejected(ret) { self.rejected.add(op) } else { self.acknowledged(op) }
     }
 
     /// True if a read and a write have succeeded, so further ops can't change the result.
@@ -126,15 +126,15 @@ impl Tally {
     /// Returns the reason why the ops so far are inconclusive, such as "no write returned", or `None` if
     /// enough kinds of op succeeded.
     fn missing(self) -> Option<String> {
-        let Tally { asked, acknowledged, refused } = self;
+        let Tally { asked, acknowledged, rejected } = self;
         let what = if !asked.any {
             "the history has no op of any client"
-        } else if !acknowledged.any && !refused.any {
+        } else if !acknowledged.any && !rejected.any {
             "no op was acknowledged"
         } else if asked.read && !acknowledged.read {
-            if refused.read { "no read returned any data" } else { "no read returned" }
+            if rejected.read { "no read returned any data" } else { "no read returned" }
         } else if asked.write && !acknowledged.write {
-            if refused.write { "every write that returned was rejected" } else { "no write returned" }
+            if rejected.write { "every write that returned was rejected" } else { "no write returned" }
         } else if !asked.read && !asked.write {
             "no op reads or writes any data"
         } else {
@@ -168,7 +168,7 @@ impl Timing {
         timing.completed = end.index;
         if let Some(ret) = attempt.ret() {
             timing.is_acknowledged = true;
-            timing.has_written = attempt.op.is_write() && !attempt.op.is_refused(ret);
+            timing.has_written = attempt.op.is_write() && !attempt.op.is_rejected(ret);
         }
         timing
     }
@@ -426,11 +426,11 @@ mod tests {
             Wrote(_) => (Txn(vec![MicroOp::Append(key(), 1)]), TxnRead(Vec::new())),
             _ => (Txn(vec![MicroOp::Read(key())]), TxnRead(vec![Seen::Nothing])),
         };
-        let with_refusals = |event| match event {
+        let with_rejections = |event| match event {
             Wrote(_) => (Op::Write(1), Ret::Written),
             _ => (Op::Cas { from: 7, to: 8 }, Ret::Swapped(false)),
         };
-        for reason in [reason_with(&outage, 1, as_txn), reason_with(&outage, 1, with_refusals)] {
+        for reason in [reason_with(&outage, 1, as_txn), reason_with(&outage, 1, with_rejections)] {
             assert!(reason.contains("and no write after it"), "{reason}");
         }
     }
@@ -474,8 +474,8 @@ mod tests {
                     if rng.random_bool(0.3) { Outcome::Ok(ret) } else { Outcome::Fail(String::new()) };
                 writer.complete(time, process, outcome)
             } else {
-                let refused = (Op::Cas { from: 1, to: 2 }, Ret::Swapped(false));
-                let ops = [(Op::Read, Ret::Value(None)), (Op::Write(1), Ret::Written), refused];
+                let rejected = (Op::Cas { from: 1, to: 2 }, Ret::Swapped(false));
+                let ops = [(Op::Read, Ret::Value(None)), (Op::Write(1), Ret::Written), rejected];
                 let (op, ret) = ops[rng.random_range(0..3)];
                 open[slot] = Some(ret);
                 writer.invoke(time, process, node.parse().ok(), None, op)

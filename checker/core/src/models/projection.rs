@@ -198,7 +198,7 @@ fn unchecked_balance(history: &History<Op, Ret>) -> Option<Caveat> {
         let Some(Ret::Balance { position, .. }) = attempt.ret() else { return None };
         let line = attempt.completed?.index;
         if attempt.key.is_none() {
-            return Some(Caveat::Unfit(format!("the `query` at index {line} needs its account as its key")));
+            return Some(Caveat::Uncheckable(format!("the `query` at index {line} needs its account as its key")));
         }
         let is_covered = covered.is_some_and(|(last, from)| last >= *position || from > line);
         (!is_covered).then(|| {

@@ -49,7 +49,7 @@ fn outcome<O: Operation>(checker: &dyn Checker<O, O::Ret>, ops: &str) -> String 
     let online = checker.watch(&mut lines.into_iter(), &Budget::default(), &mut |_| {}).verdict;
     assert_eq!(online.word(), verdict.word(), "line by line: {ops}");
     match (checker.audit().and_then(|audit| audit(&history)), verdict) {
-        (Some(Caveat::Unfit(why)), _) => format!("refused: {why}"),
+        (Some(Caveat::Uncheckable(why)), _) => format!("refused: {why}"),
         (_, Verdict::Invalid { witness }) => format!("invalid: {}", witness.sentence),
         (Some(Caveat::Unchecked(why)), _) => format!("unknown: {why}"),
         (None, verdict) => unproven(&history)

@@ -26,7 +26,7 @@ pub(super) fn repeated<'a, O: Operation, V: Eq + Hash>(
     history.attempts.iter().filter(|attempt| !attempt.failed()).find_map(|attempt| {
         let second = attempt.invoked.index;
         let first = first_lines.insert(value(attempt)?, second)?;
-        Some(Caveat::Unfit(format!(
+        Some(Caveat::Uncheckable(format!(
             "each `{}` needs {what} of its own, and those at index {first} and {second} have the same",
             attempt.op.ask().f
         )))

@@ -217,8 +217,8 @@ impl End {
         };
         for write in writes.iter().filter(|write| !write.failed()) {
             let acknowledged = succeeded(write).map(|at| at.index);
-            let is_refused = write.ret().is_some() && acknowledged.is_none();
-            if !is_refused {
+            let is_rejected = write.ret().is_some() && acknowledged.is_none();
+            if !is_rejected {
                 for (place, change) in changes(write) {
                     end.note(place, &change, write.invoked.index, acknowledged);
                 }

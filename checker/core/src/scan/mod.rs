@@ -25,5 +25,5 @@ pub use self::misses::{Fate, Miss, find_misses};
 
 /// Returns the moment at which an op succeeded. `None` if it failed, was rejected, or has an unknown outcome.
 pub fn succeeded<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Option<Moment> {
-    attempt.ret().filter(|ret| !attempt.op.is_refused(ret)).and(attempt.completed)
+    attempt.ret().filter(|ret| !attempt.op.is_rejected(ret)).and(attempt.completed)
 }

@@ -22,9 +22,9 @@ pub(crate) struct Outage {
 impl Outage {
     /// Returns the longest outage, or `None` if the history has no writes other than rejected ones.
     pub(crate) fn longest<O: Operation>(history: &History<O, O::Ret>) -> Option<Outage> {
-        let is_refused =
+        let is_rejected =
             |attempt: &Attempt<O, O::Ret>| attempt.ret().is_some() && succeeded(attempt).is_none();
-        let writes = history.attempts.iter().filter(|attempt| attempt.op.is_write() && !is_refused(attempt));
+        let writes = history.attempts.iter().filter(|attempt| attempt.op.is_write() && !is_rejected(attempt));
         let mut writes: Vec<Write> = writes.map(Write::of).collect();
         writes.sort_by_key(|write| write.ended);
 

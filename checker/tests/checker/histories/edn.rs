@@ -283,8 +283,8 @@ fn edn_export_has_the_form_of_jepsen() {
     writer.invoke(5, Process(0), Some(history::NodeId(2)), key.clone(), ask("read", Value::Null)).unwrap();
     writer.invoke(6, Process(1), None, key, ask("cas", json!([1, 2]))).unwrap();
     writer.complete(7, Process(0), Outcome::Ok(Answered { value: Value::Null, result: None })).unwrap();
-    let refused = Answered { value: json!([1, 2]), result: Some(json!(false)) };
-    writer.complete(8, Process(1), Outcome::Ok(refused)).unwrap();
+    let rejected = Answered { value: json!([1, 2]), result: Some(json!(false)) };
+    writer.complete(8, Process(1), Outcome::Ok(rejected)).unwrap();
     writer.nemesis(9, "partition", json!({ "blocks": [[1], [2, 3]] }), None).unwrap();
     writer.invoke(9, Process(1), None, None, ask("txn", json!([["append", 9, 1]]))).unwrap();
     writer.complete(9, Process(1), Outcome::Info("no answer within 1s".to_owned())).unwrap();

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::flags::{LONGEST, in_seconds, seconds};
 use report::render;
 use serde::Serialize;
 
 use super::{Bench, Failover, Invalidations, Memory};
-use crate::{progress, runtime, to_refusal};
+use crate::{progress, runtime, to_cli_error};
 
 /// Benchmark cache-server, optionally against Redis.
 ///
@@ -94,8 +94,8 @@ fn up_to_10_000() -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(1..=10_000)
 }
 
-pub(crate) fn cache(args: CacheArgs) -> Result<Exit, Refusal> {
-    let folder = tempfile::tempdir().map_err(Refusal::broken)?;
+pub(crate) fn cache(args: CacheArgs) -> Result<Exit, CliError> {
+    let folder = tempfile::tempdir().map_err(CliError::internal)?;
     let out = args.out.unwrap_or_else(|| folder.path().to_owned());
     let runtime = runtime()?;
     if args.memory {
@@ -126,8 +126,11 @@ pub(crate) fn cache(args: CacheArgs) -> Result<Exit, Refusal> {
     print(runtime.block_on(table), args.json)
 }
 
-fn print<T: Display + Serialize>(measured: Result<T, runner::Error>, as_json: bool) -> Result<Exit, Refusal> {
-    let figures = measured.map_err(|error| to_refusal(&error))?;
+fn print<T: Display + Serialize>(
+    measured: Result<T, runner::Error>,
+    as_json: bool,
+) -> Result<Exit, CliError> {
+    let figures = measured.map_err(|error| to_cli_error(&error))?;
     if as_json {
         render::json(&figures)?;
     } else {

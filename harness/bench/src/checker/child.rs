@@ -39,6 +39,6 @@ fn wait(mut child: std::process::Child) -> io::Result<std::process::Output> {
 pub(super) fn exit_with_parent() {
     thread::spawn(|| {
         let _ = io::stdin().read_to_end(&mut Vec::new());
-        std::process::exit(i32::from(report::exit::BROKEN));
+        std::process::exit(i32::from(report::exit::INTERNAL));
     });
 }

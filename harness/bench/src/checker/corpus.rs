@@ -11,7 +11,7 @@ use std::path::Path;
 use history::printable;
 use history::text::count;
 use report::Verdict;
-use report::exit::Refusal;
+use report::exit::CliError;
 use runner::results::figures::median;
 
 use super::measure::{Options, TimedCheck, add_engines, float};
@@ -19,7 +19,7 @@ use super::output::{RowReport, maximum};
 use super::typed_history::TypedHistory;
 
 /// A function that reads a history file. It returns `None` if the data type has no benchmark.
-pub type ReadHistory = fn(&Path) -> Result<Option<TypedHistory>, Refusal>;
+pub type ReadHistory = fn(&Path) -> Result<Option<TypedHistory>, CliError>;
 
 /// The histories in one directory.
 #[derive(Debug)]
@@ -47,16 +47,16 @@ impl RecordedHistory {
 }
 
 /// Reads `INDEX.tsv` in `root` and loads the histories that it lists, grouped by directory.
-pub(super) fn read(root: &Path, read_history: ReadHistory) -> Result<Vec<HistoryDir>, Refusal> {
+pub(super) fn read(root: &Path, read_history: ReadHistory) -> Result<Vec<HistoryDir>, CliError> {
     let index = root.join("INDEX.tsv");
-    let wrong = |why: &dyn Display| Refusal::wrong(printable(&format!("{}: {why}", index.display())));
-    let text = history::read_text(&index).map_err(|error| wrong(&error))?;
+    let usage_error = |why: &dyn Display| CliError::usage(printable(&format!("{}: {why}", index.display())));
+    let text = history::read_text(&index).map_err(|error| usage_error(&error))?;
     let mut dirs: BTreeMap<String, HistoryDir> = BTreeMap::new();
     for (number, line) in text.lines().enumerate().skip(1) {
         let columns: Vec<&str> = line.split('\t').collect();
         let [file, _format, _model, _ops, verdict, ..] = columns[..] else {
             let why = format_args!("line {}: expected at least five columns, separated by tabs", number + 1);
-            return Err(wrong(&why));
+            return Err(usage_error(&why));
         };
         let name = file.rsplit_once('/').map_or(".", |(dir, _)| dir);
         let dir = dirs.entry(name.to_owned()).or_insert_with(|| HistoryDir {

@@ -26,7 +26,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use report::Verdict;
-use report::exit::Refusal;
+use report::exit::CliError;
 use runner::results::figures::median;
 use serde::Deserialize;
 
@@ -97,11 +97,11 @@ const MAX_OUTPUT_BYTES: u64 = 1 << 16;
 
 impl Peer {
     /// Checks that the program exists.
-    pub(super) fn check_exists(&self) -> Result<(), Refusal> {
+    pub(super) fn check_exists(&self) -> Result<(), CliError> {
         match fs::metadata(&self.program) {
             Ok(file) if file.is_file() => Ok(()),
-            Ok(_) => Err(Refusal::wrong(format_args!("--against {self}: not a file"))),
-            Err(error) => Err(Refusal::wrong(format_args!("--against {self}: {error}"))),
+            Ok(_) => Err(CliError::usage(format_args!("--against {self}: not a file"))),
+            Err(error) => Err(CliError::usage(format_args!("--against {self}: {error}"))),
         }
     }
 

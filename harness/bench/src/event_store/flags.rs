@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::flags::{LONGEST, in_seconds, seconds};
 use report::render;
 
 use super::{Bench, bench};
-use crate::{progress, runtime, to_refusal};
+use crate::{progress, runtime, to_cli_error};
 
 /// Benchmark event-store appends and reads, optionally against Redis streams.
 ///
@@ -44,8 +44,8 @@ pub(crate) struct EventsArgs {
     json: bool,
 }
 
-pub(crate) fn events(args: EventsArgs) -> Result<Exit, Refusal> {
-    let folder = tempfile::tempdir().map_err(Refusal::broken)?;
+pub(crate) fn events(args: EventsArgs) -> Result<Exit, CliError> {
+    let folder = tempfile::tempdir().map_err(CliError::internal)?;
     let asked = Bench {
         nodes: args.nodes,
         with_redis: args.against.is_some(),
@@ -53,7 +53,7 @@ pub(crate) fn events(args: EventsArgs) -> Result<Exit, Refusal> {
         rounds: args.rounds.into(),
         out: args.out.unwrap_or_else(|| folder.path().to_owned()),
     };
-    let table = runtime()?.block_on(bench(&asked, progress)).map_err(|error| to_refusal(&error))?;
+    let table = runtime()?.block_on(bench(&asked, progress)).map_err(|error| to_cli_error(&error))?;
     if args.json {
         render::json(&table)?;
     } else {

@@ -6,12 +6,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::flags::{LONGEST, in_seconds, seconds};
 use report::render;
 
 use super::{Bench, Contender, Failover, Kind};
-use crate::{progress, runtime, to_refusal};
+use crate::{progress, runtime, to_cli_error};
 
 /// Benchmark raft-node puts and reads, optionally against another system.
 ///
@@ -92,11 +92,11 @@ impl FromStr for Against {
     }
 }
 
-pub(crate) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
+pub(crate) fn raft(args: RaftArgs) -> Result<Exit, CliError> {
     if args.clients.contains(&0) || args.rounds == 0 {
-        return Err(Refusal::wrong("--clients and --rounds must be at least 1"));
+        return Err(CliError::usage("--clients and --rounds must be at least 1"));
     }
-    let folder = tempfile::tempdir().map_err(Refusal::broken)?;
+    let folder = tempfile::tempdir().map_err(CliError::internal)?;
     let mut settings = BTreeMap::new();
     if args.sync_delay > 0 {
         settings.insert("sync-delay".to_owned(), args.sync_delay.to_string());
@@ -108,11 +108,11 @@ pub(crate) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
     let runtime = runtime()?;
     if let Some(kills) = args.failover {
         if kills == 0 || args.nodes < 3 {
-            return Err(Refusal::wrong("--failover must be at least 1, and needs --nodes 3 or more"));
+            return Err(CliError::usage("--failover must be at least 1, and needs --nodes 3 or more"));
         }
         let asked = Failover { systems, nodes: args.nodes, kills, out };
         let outages =
-            runtime.block_on(super::failover(&asked, progress)).map_err(|error| to_refusal(&error))?;
+            runtime.block_on(super::failover(&asked, progress)).map_err(|error| to_cli_error(&error))?;
         if args.json {
             render::json(&outages)?;
         } else {
@@ -132,7 +132,7 @@ pub(crate) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
         out,
     };
     if args.watches {
-        let all = runtime.block_on(super::watches(&bench, progress)).map_err(|error| to_refusal(&error))?;
+        let all = runtime.block_on(super::watches(&bench, progress)).map_err(|error| to_cli_error(&error))?;
         if args.json {
             render::json(&serde_json::json!({ "systems": all }))?;
         } else {
@@ -140,7 +140,7 @@ pub(crate) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
         }
         return Ok(Exit::Valid);
     }
-    let table = runtime.block_on(super::bench(&bench, progress)).map_err(|error| to_refusal(&error))?;
+    let table = runtime.block_on(super::bench(&bench, progress)).map_err(|error| to_cli_error(&error))?;
     if args.json {
         render::json(&table)?;
     } else {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use history::text::count;
 use nemesis::{FaultList, Kind, Roles, Schedule, Step, Time};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::flags::{in_seconds, seconds, unknown};
 use report::{Output, bugs};
 use runner::systems::Lookup;
@@ -108,7 +108,7 @@ impl Common {
     }
 
     /// Returns the workload that `--workload` names, or else the system's default workload.
-    pub(crate) fn registered_workload(&self) -> Result<&'static Entry, Refusal> {
+    pub(crate) fn registered_workload(&self) -> Result<&'static Entry, CliError> {
         if let Some(name) = &self.workload {
             let known: Vec<&str> = registry::entries().iter().map(Entry::name).collect();
             return registry::find(name).ok_or_else(|| unknown("--workload", "workload", name, &known));
@@ -120,12 +120,12 @@ impl Common {
     }
 
     /// Returns the number of nodes. Fails unless it is between 1 and `max`.
-    pub(crate) fn nodes(&self, max: u16) -> Result<u16, Refusal> {
+    pub(crate) fn nodes(&self, max: u16) -> Result<u16, CliError> {
         let nodes = self.node_count();
         if (1..=max).contains(&nodes) {
             return Ok(nodes);
         }
-        Err(Refusal::wrong(format_args!("--nodes {nodes}: must be between 1 and {max}")))
+        Err(CliError::usage(format_args!("--nodes {nodes}: must be between 1 and {max}")))
     }
 
     fn node_count(&self) -> u16 {
@@ -144,7 +144,7 @@ impl Common {
 
     /// Parses `--concurrency` into a number of clients. The value is a count such as `6`, or `2n` for twice
     /// the number of nodes. Fails unless the result is between 1 and `max`.
-    pub(crate) fn concurrency(&self, max: usize) -> Result<usize, Refusal> {
+    pub(crate) fn concurrency(&self, max: usize) -> Result<usize, CliError> {
         clients(self.concurrency.as_deref().unwrap_or("2n"), self.node_count(), max)
     }
 
@@ -153,10 +153,10 @@ impl Common {
         self.concurrency.get_or_insert(clients.to_string());
     }
 
-    pub(crate) fn rate(&self, default: f64) -> Result<f64, Refusal> {
+    pub(crate) fn rate(&self, default: f64) -> Result<f64, CliError> {
         match self.rate.unwrap_or(default) {
             rate if rate.is_finite() && rate >= 0.0 => Ok(rate),
-            rate => Err(Refusal::wrong(format_args!(
+            rate => Err(CliError::usage(format_args!(
                 "--rate {rate:?}: expected ops per second, or 0 for unlimited"
             ))),
         }
@@ -164,9 +164,9 @@ impl Common {
 
     /// Reads the `--schedule` file for a simulated cluster. Rejects roles, and steps that need real
     /// processes.
-    pub(crate) fn schedule(&self) -> Result<Option<Schedule>, Refusal> {
+    pub(crate) fn schedule(&self) -> Result<Option<Schedule>, CliError> {
         if let Some(role) = self.role_nodes().keys().next() {
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "--nodes: there is no role `{role}`; this system has only one kind of node"
             )));
         }
@@ -175,15 +175,17 @@ impl Common {
         let text = history::read_text(path).map_err(|error| wrong_schedule(Some(path), &error))?;
         let schedule = parse_schedule(&text, Some(path), &roles)?;
         if schedule.steps.iter().any(|step| step.moment.is_some()) {
-            return Err(Refusal::wrong("--schedule: the field `on` needs real processes; use `harness run`"));
+            return Err(CliError::usage(
+                "--schedule: the field `on` needs real processes; use `harness run`",
+            ));
         }
         if schedule.steps.iter().any(Step::needs_processes) {
-            return Err(Refusal::wrong(
+            return Err(CliError::usage(
                 "--schedule: steps that react to the system need real processes; use `harness run`",
             ));
         }
         if let Some(kind) = schedule.kinds().into_iter().find(|kind| !kind.is_simulated()) {
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "--schedule: the fault `{kind}` needs real processes; use `harness run`"
             )));
         }
@@ -192,12 +194,20 @@ impl Common {
 
     /// Returns `--time-limit`, which must not exceed `max`. The default is one second after the schedule's
     /// last heal, or `TIME_LIMIT` without a schedule.
-    pub(crate) fn time_limit(&self, schedule: Option<&Schedule>, max: Duration) -> Result<Duration, Refusal> {
+    pub(crate) fn time_limit(
+        &self,
+        schedule: Option<&Schedule>,
+        max: Duration,
+    ) -> Result<Duration, CliError> {
         self.time_limit_for(schedule.and_then(Schedule::last), max)
     }
 
     /// Like `time_limit`, but takes the time of the schedule's last heal instead of the schedule.
-    pub(crate) fn time_limit_for(&self, last_heal: Option<Time>, max: Duration) -> Result<Duration, Refusal> {
+    pub(crate) fn time_limit_for(
+        &self,
+        last_heal: Option<Time>,
+        max: Duration,
+    ) -> Result<Duration, CliError> {
         match (self.time_limit, last_heal) {
             (Some(limit), _) => seconds("--time-limit", limit, max),
             // Add a second, so that clients observe the system after the last heal.
@@ -212,7 +222,7 @@ impl Common {
     }
 
     /// The names of the bugs to enable.
-    pub(crate) fn bugs(&self) -> Result<Vec<String>, Refusal> {
+    pub(crate) fn bugs(&self) -> Result<Vec<String>, CliError> {
         bugs::named("--bug", self.system(), &self.bug)
     }
 }
@@ -226,16 +236,16 @@ pub(crate) fn left_out_of_all(kinds: &[Kind], nodes: u16) -> String {
     format!("not injected, because they need more than {}: {}\n", count(nodes, "node"), Kind::join(kinds))
 }
 
-fn wrong_schedule(path: Option<&Path>, why: &dyn Display) -> Refusal {
+fn wrong_schedule(path: Option<&Path>, why: &dyn Display) -> CliError {
     match path {
-        Some(path) => Refusal::wrong(format_args!("--schedule {}: {why}", path.display())),
-        None => Refusal::wrong(format_args!("the schedule of the case: {why}")),
+        Some(path) => CliError::usage(format_args!("--schedule {}: {why}", path.display())),
+        None => CliError::usage(format_args!("the schedule of the case: {why}")),
     }
 }
 
 /// Parses a schedule. `path` is only used in error messages, and is `None` if the schedule comes from a case
 /// file.
-pub(crate) fn parse_schedule(text: &str, path: Option<&Path>, roles: &Roles) -> Result<Schedule, Refusal> {
+pub(crate) fn parse_schedule(text: &str, path: Option<&Path>, roles: &Roles) -> Result<Schedule, CliError> {
     let wrong = |why: &dyn Display| wrong_schedule(path, why);
     let nodes = roles.nodes().len();
     Schedule::parse(text, roles).map_err(|error| {
@@ -248,7 +258,7 @@ pub(crate) fn parse_schedule(text: &str, path: Option<&Path>, roles: &Roles) -> 
     })
 }
 
-fn clients(text: &str, nodes: u16, max: usize) -> Result<usize, Refusal> {
+fn clients(text: &str, nodes: u16, max: usize) -> Result<usize, CliError> {
     let digits = text.strip_suffix('n').unwrap_or(text);
     let times = if text.ends_with('n') { usize::from(nodes) } else { 1 };
     let number = match digits {
@@ -263,11 +273,11 @@ fn clients(text: &str, nodes: u16, max: usize) -> Result<usize, Refusal> {
         Some(count) if (1..=max).contains(&count) => Ok(count),
         Some(count) => {
             let how = if count == 0 { "no clients" } else { "too many" };
-            Err(Refusal::wrong(format_args!(
+            Err(CliError::usage(format_args!(
                 "--concurrency {text}: {how}; the number of clients must be between 1 and {max}"
             )))
         }
-        None => Err(Refusal::wrong(format_args!(
+        None => Err(CliError::usage(format_args!(
             "--concurrency {text}: expected a number such as 6, or a multiple of the node count such as 2n"
         ))),
     }
@@ -279,7 +289,7 @@ mod tests {
 
     #[test]
     fn concurrency_takes_a_number_or_a_multiple_of_nodes() {
-        let of = |text: &str| clients(text, 3, 100).map_err(|refusal| refusal.why().to_owned());
+        let of = |text: &str| clients(text, 3, 100).map_err(|error| error.why().to_owned());
         assert_eq!((of("7"), of("n"), of("2n")), (Ok(7), Ok(3), Ok(6)));
         for (text, word) in [
             ("0", "no clients"),

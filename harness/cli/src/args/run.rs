@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Command, FromArgMatches as _};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::formats;
 use report::series::PartArgs;
 
@@ -57,13 +57,13 @@ impl RunArgs {
 
     /// Parses flags that come from a file: a system file's `defaults` and `vary`, or a case of an earlier
     /// release.
-    pub(crate) fn parse(words: &[String]) -> Result<RunArgs, Refusal> {
+    pub(crate) fn parse(words: &[String]) -> Result<RunArgs, CliError> {
         let matches = RunArgs::command().try_get_matches_from(words);
         matches.and_then(|matches| RunArgs::from_arg_matches(&matches)).map_err(|error| {
             // Keep only the first line of clap's message. The rest is advice about the command line, which
             // doesn't apply to a file.
             let message = error.to_string();
-            Refusal::wrong(message.lines().next().unwrap_or_default().trim_start_matches("error: "))
+            CliError::usage(message.lines().next().unwrap_or_default().trim_start_matches("error: "))
         })
     }
 }

@@ -12,7 +12,7 @@ use std::path::{self, Path, PathBuf};
 
 use clap::Args;
 use report::crash_model::CrashModelArgs;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::flags::{LONGEST, in_seconds, seconds};
 use serde::{Deserialize, Serialize};
 
@@ -193,7 +193,7 @@ pub(crate) struct RunFlags {
 impl RunFlags {
     /// Rejects values that are out of range. clap checks most of them too, but a case file can have any
     /// value.
-    pub(crate) fn check_limits(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_limits(&self) -> Result<(), CliError> {
         for (flag, value, range) in [
             ("--chain", self.chain.map(u64::from), CHAIN_LENGTHS),
             ("--sync-delay", self.sync_delay, DELAYS_MS),
@@ -202,7 +202,7 @@ impl RunFlags {
         ] {
             if let Some(value) = value.filter(|value| !range.contains(value)) {
                 let (min, max) = range.into_inner();
-                return Err(Refusal::wrong(format_args!("{flag} {value}: must be between {min} and {max}")));
+                return Err(CliError::usage(format_args!("{flag} {value}: must be between {min} and {max}")));
             }
         }
 
@@ -220,7 +220,7 @@ impl RunFlags {
         ] {
             value.map(|value| seconds(flag, value, LONGEST)).transpose()?;
         }
-        serde_json::to_value(self).map(drop).map_err(Refusal::wrong)
+        serde_json::to_value(self).map(drop).map_err(CliError::usage)
     }
 
     /// Makes file paths absolute, so that the flags work from any directory. A name that is not an existing

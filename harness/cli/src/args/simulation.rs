@@ -84,7 +84,7 @@ pub(crate) struct SimArgs {
 impl SimArgs {
     /// Validates the flags in a build without the simulator, so that the user sees mistakes before waiting
     /// for the full build.
-    pub(crate) fn check(&self) -> Result<(), report::exit::Refusal> {
+    pub(crate) fn check(&self) -> Result<(), report::exit::CliError> {
         report::series::seeds(&self.seeds)?;
         self.common.registered_workload()?;
         self.common.schedule()?;

@@ -13,7 +13,7 @@ use std::path::{self, Component, Path, PathBuf};
 use std::sync::Arc;
 use std::{env, fmt, fs, io};
 
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::recheck::SavedFinding;
 use report::{SavedEngine, Scratch};
 use serde::{Deserialize, Serialize};
@@ -88,7 +88,7 @@ pub(super) fn find(portable: &str, report: &Path) -> Option<PathBuf> {
 impl ReportFiles {
     /// Reads the file list of the bug report in `directory`. Returns `None` if it is not the bug report of a
     /// real run.
-    pub(super) fn read(directory: &Path) -> Result<Option<ReportFiles>, Refusal> {
+    pub(super) fn read(directory: &Path) -> Result<Option<ReportFiles>, CliError> {
         match SavedFinding::read(directory)? {
             Some(saved) if saved.engine == SavedEngine::Run => saved.setup(),
             _ => Ok(None),
@@ -105,9 +105,9 @@ impl ReportFiles {
 
 impl Case {
     /// If `directory` is a bug report, resolves the case's relative paths to files on this machine.
-    pub(super) fn locate_files(&mut self, directory: &Path) -> Result<(), Refusal> {
+    pub(super) fn locate_files(&mut self, directory: &Path) -> Result<(), CliError> {
         let Some(files) = ReportFiles::read(directory)? else { return Ok(()) };
-        let report = directory.canonicalize().map_err(Refusal::wrong)?;
+        let report = directory.canonicalize().map_err(CliError::usage)?;
         self.chosen.replace_paths(&mut |path| {
             let portable = files.paths.get(path.to_str()?)?;
             find(portable, &report)
@@ -131,7 +131,7 @@ impl Case {
 
     /// If the case uses a bug report's copy of the system file, unpacks the report into a temporary directory
     /// and fills in its placeholders for secrets and paths.
-    pub(super) fn unpack_system(&mut self) -> Result<(), Refusal> {
+    pub(super) fn unpack_system(&mut self) -> Result<(), CliError> {
         let name = self.chosen.common.system();
         if !runner::systems::is_file(name) {
             return Ok(());
@@ -151,21 +151,21 @@ impl Case {
             return Ok(());
         }
 
-        let scratch = Scratch::create(&env::temp_dir(), "harness-report-").map_err(Refusal::broken)?;
+        let scratch = Scratch::create(&env::temp_dir(), "harness-report-").map_err(CliError::internal)?;
         let root = scratch.path().join(report.file_name().unwrap_or("report".as_ref()));
         let mut values = vec![(DIRECTORY_PLACEHOLDER.to_owned(), root.to_string_lossy().into_owned())];
         // Read only `SECRET_` variables, so that an untrusted report can't access arbitrary environment
         // variables.
         for variable in files.variables.iter().filter(|variable| variable.starts_with("SECRET_")) {
             let value = env::var(variable).map_err(|_| {
-                Refusal::wrong(format_args!(
+                CliError::usage(format_args!(
                     "{name}: a secret was removed from this bug report; set the environment variable {variable}"
                 ))
             })?;
             values.push((placeholder(variable), value));
         }
         unpack(report, &root, Path::new(""), &files, &values)
-            .map_err(|error| Refusal::wrong(format_args!("{}: {error}", report.display())))?;
+            .map_err(|error| CliError::usage(format_args!("{}: {error}", report.display())))?;
         let system = root.join(relative).to_string_lossy().into_owned();
         self.unpacked = Some(Unpacked { system, _directory: Some(Arc::new(scratch)) });
         Ok(())

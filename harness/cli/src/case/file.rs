@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use report::Folder;
-use report::exit::Refusal;
+use report::exit::CliError;
 use runner::{ComposeVariables, ScriptedOp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -114,37 +114,37 @@ impl Case {
     }
 
     /// Writes this case into a directory.
-    pub(crate) fn save(&self, folder: &Folder) -> Result<(), Refusal> {
+    pub(crate) fn save(&self, folder: &Folder) -> Result<(), CliError> {
         Ok(folder.write(FILE, self.to_json())?)
     }
 
     /// Reads a case from a file or a run directory. The secrets that the file omits are still
     /// [unresolved](Case::resolve_secrets).
-    pub(crate) fn read(path: &Path) -> Result<Case, Refusal> {
+    pub(crate) fn read(path: &Path) -> Result<Case, CliError> {
         if path.is_dir() && !path.join(FILE).exists() && Folder::results_metadata(path).is_some() {
             return stored::case_of_old_run(path);
         }
         let path = if path.is_dir() { path.join(FILE) } else { path.to_owned() };
-        let wrong = |why: &dyn Display| Refusal::wrong(format_args!("{}: {why}", path.display()));
-        let text = history::read_text(&path).map_err(|error| wrong(&error))?;
-        let mut case = Case::from_json(&text).map_err(|error| wrong(&error.why()))?;
+        let usage_error = |why: &dyn Display| CliError::usage(format_args!("{}: {why}", path.display()));
+        let text = history::read_text(&path).map_err(|error| usage_error(&error))?;
+        let mut case = Case::from_json(&text).map_err(|error| usage_error(&error.why()))?;
         find_moved_system_file(&mut case.chosen, &path);
         case.locate_files(path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new(".")))?;
         case.file = Some(path);
         Ok(case)
     }
 
-    pub(super) fn from_json(text: &str) -> Result<Case, Refusal> {
+    pub(super) fn from_json(text: &str) -> Result<Case, CliError> {
         // Check the format version before deserializing, because a newer format would otherwise fail with a
         // confusing error about unknown keys.
         let fields: Value = serde_json::from_str(text).unwrap_or_default();
         if let Some(format) = fields["format"].as_u64().filter(|format| *format > FORMAT) {
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "this case has format {format}, which needs a newer release"
             )));
         }
         let not_a_case =
-            |error| Refusal::wrong(format_args!("this is not a case file from `harness run`: {error}"));
+            |error| CliError::usage(format_args!("this is not a case file from `harness run`: {error}"));
         let file: CaseFile = serde_json::from_str(text).map_err(not_a_case)?;
 
         let mut case = Case::default();
@@ -157,7 +157,7 @@ impl Case {
             // `flags` is ignored in this format. If it differs from the other fields, the user has edited the
             // file, so fail instead of silently ignoring the edit.
             if file.flags.as_ref().is_some_and(|flags| !is_permutation(flags, &file.rendered_flags())) {
-                return Err(Refusal::wrong(
+                return Err(CliError::usage(
                     "`flags` differs from `chosen` and `generated`; make your change there, and delete `flags`",
                 ));
             }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use report::exit::Refusal;
+use report::exit::CliError;
 use runner::ComposeVariables;
 use runner::systems::FROM_ENVIRONMENT;
 
@@ -62,7 +62,7 @@ impl Identity {
     }
 
     /// Reads which system and settings the bug report or run in `directory` tested at the time it was saved.
-    pub(crate) fn read(directory: &Path) -> Result<Identity, Refusal> {
+    pub(crate) fn read(directory: &Path) -> Result<Identity, CliError> {
         let case = Case::read(directory)?;
         let files = ReportFiles::read(directory)?.unwrap_or_default();
         let mut identity = Identity::from_case(&case);
@@ -72,7 +72,7 @@ impl Identity {
         }
         // If the system file is missing or is only the report's copy, its directory doesn't identify the
         // system. Use the directory of the recorded original instead.
-        let own_directory = directory.canonicalize().map_err(Refusal::wrong)?;
+        let own_directory = directory.canonicalize().map_err(CliError::usage)?;
         let system = Path::new(case.chosen.common.system()).canonicalize();
         if !system.is_ok_and(|system| !system.starts_with(own_directory)) {
             identity.file = PathBuf::from(files.origin.as_deref().unwrap_or_default());

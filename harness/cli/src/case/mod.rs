@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::words::{program, quote};
 use runner::{ComposeVariables, ScriptedOp};
 use serde::{Deserialize, Serialize};
@@ -89,7 +89,7 @@ pub(crate) struct Case {
 
 impl Case {
     /// Builds a case from the command line, and reads the files given with `--replay` and `--schedule`.
-    pub(crate) fn from_args(args: &RunArgs) -> Result<Case, Refusal> {
+    pub(crate) fn from_args(args: &RunArgs) -> Result<Case, CliError> {
         args.flags.check_limits()?;
         let saved = match &args.replay {
             Some(path) => Case::read(path)?,
@@ -110,7 +110,7 @@ impl Case {
 
     /// Prepares a loaded case to run: overrides its flags with the user's `flags`, and restores the secrets
     /// that were omitted when it was saved.
-    pub(crate) fn apply(&mut self, flags: &RunFlags) -> Result<(), Refusal> {
+    pub(crate) fn apply(&mut self, flags: &RunFlags) -> Result<(), CliError> {
         self.choose(flags)?;
         self.resolve_secrets()?;
         self.unpack_system()?;
@@ -118,7 +118,7 @@ impl Case {
     }
 
     /// Overrides the case's flags with the user's flags.
-    fn choose(&mut self, flags: &RunFlags) -> Result<(), Refusal> {
+    fn choose(&mut self, flags: &RunFlags) -> Result<(), CliError> {
         // Clear the saved `--virtual-time`. A replay runs in real time unless the user passes the flag again.
         self.chosen.virtual_time = false;
         self.generated.virtual_time = false;
@@ -132,8 +132,8 @@ impl Case {
         }
         if let Some(path) = &flags.common.schedule {
             let text = history::read_text(path);
-            let wrong = |error| Refusal::wrong(format_args!("--schedule {}: {error}", path.display()));
-            self.schedule = Some(text.map_err(wrong)?);
+            let usage_error = |error| CliError::usage(format_args!("--schedule {}: {error}", path.display()));
+            self.schedule = Some(text.map_err(usage_error)?);
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
 use nemesis::{NodeId, Nodes, Roles, Schedule};
-use report::exit::Refusal;
+use report::exit::CliError;
 use runner::systems::{Layout, Lookup};
 use runner::{Observed, RealRun};
 
@@ -22,7 +22,7 @@ impl Case {
     /// Updates the schedule so that its faults hit the same roles as in `saved`, even if node numbers have
     /// changed. `saved` is this case before the user's flags were applied. Fails if a target no longer
     /// exists.
-    pub(crate) fn retarget(&mut self, saved: &Case) -> Result<(), Refusal> {
+    pub(crate) fn retarget(&mut self, saved: &Case) -> Result<(), CliError> {
         let Some(text) = &self.schedule else { return Ok(()) };
         let chosen = self.chosen.common.system();
         let system = self.unpacked.as_ref().map_or(chosen, |unpacked| &unpacked.system);
@@ -35,7 +35,7 @@ impl Case {
             Ok(old) => self.schedule = Some(retargeted(text, &old, &new)?.to_toml_by_role(&new)),
             Err(_) if new.as_slice().len() == 1 || !has_node_numbers(text) => {}
             Err(error) => {
-                return Err(Refusal::wrong(format_args!(
+                return Err(CliError::usage(format_args!(
                     "the saved faults name nodes whose roles are unknown ({}); name their roles in case.json instead",
                     error.why()
                 )));
@@ -45,7 +45,7 @@ impl Case {
     }
 
     /// Returns the roles that the system had when this case was saved.
-    fn original_roles(&self, current: &Roles) -> Result<Roles, Refusal> {
+    fn original_roles(&self, current: &Roles) -> Result<Roles, CliError> {
         let Some(directory) = self.file.as_ref().and_then(|file| file.parent()) else {
             return Ok(current.clone());
         };
@@ -63,15 +63,15 @@ impl Case {
     }
 
     /// Returns the roles of a system with the node counts and settings of this case.
-    fn roles_in(&self, system: &str) -> Result<Roles, Refusal> {
+    fn roles_in(&self, system: &str) -> Result<Roles, CliError> {
         Ok(self.layout_of(system)?.roles().clone())
     }
 
     /// Returns the layout of a system with the node counts and settings of this case.
-    pub(super) fn layout_of(&self, system: &str) -> Result<Layout, Refusal> {
+    pub(super) fn layout_of(&self, system: &str) -> Result<Layout, CliError> {
         let flags = self.flags();
         let lookup = Lookup { role_nodes: flags.common.role_nodes(), ..Lookup::default() };
-        let system = runner::systems::find(system, &lookup).map_err(Refusal::wrong)?;
+        let system = runner::systems::find(system, &lookup).map_err(CliError::usage)?;
         let mut settings = BTreeMap::new();
         for setting in &flags.settings {
             // Keep the unresolved value if a secret's variable is not set, because secrets don't affect the
@@ -79,13 +79,13 @@ impl Case {
             let value = resolved_value(setting, &*system).unwrap_or_else(|_| setting.value.clone());
             settings.insert(setting.name.clone(), value);
         }
-        system.layout(flags.common.chosen_nodes(), &settings).map_err(Refusal::wrong)
+        system.layout(flags.common.chosen_nodes(), &settings).map_err(CliError::usage)
     }
 }
 
 /// Parses the fault schedule that `run` recorded, and renumbers its nodes so that each fault hits the same
 /// role in the `current` system.
-pub(crate) fn schedule_of_run(text: &str, run: &RealRun, current: &Roles) -> Result<Schedule, Refusal> {
+pub(crate) fn schedule_of_run(text: &str, run: &RealRun, current: &Roles) -> Result<Schedule, CliError> {
     retargeted(text, &roles_of_run(run, current), current)
 }
 
@@ -112,9 +112,9 @@ fn roles_of_run(run: &RealRun, current: &Roles) -> Roles {
     current.with_nodes(nodes)
 }
 
-fn retargeted(text: &str, old: &Roles, new: &Roles) -> Result<Schedule, Refusal> {
+fn retargeted(text: &str, old: &Roles, new: &Roles) -> Result<Schedule, CliError> {
     parse_schedule(text, None, old)?.retargeted(old, new).map_err(|error| {
-        Refusal::wrong(format_args!(
+        CliError::usage(format_args!(
             "a target of the saved faults no longer exists ({}); restore it, or search for the bug again",
             error.problem
         ))

@@ -8,7 +8,7 @@
 
 use std::env;
 
-use report::exit::Refusal;
+use report::exit::CliError;
 use runner::folder::RunSetup;
 use runner::systems::{FROM_ENVIRONMENT, Lookup, System};
 use runner::{Classifier, Password};
@@ -39,13 +39,13 @@ fn is_redacted(value: &str) -> bool {
 pub(crate) fn resolved_value(
     Setting { name, value }: &Setting,
     system: &dyn System,
-) -> Result<String, Refusal> {
+) -> Result<String, CliError> {
     let variable = variable_for(name);
     if value.strip_prefix(FROM_ENVIRONMENT) != Some(&variable) || system.spec().is_secret_setting(name) {
         return Ok(value.clone());
     }
     env::var(&variable)
-        .map_err(|_| Refusal::wrong(format_args!("--set {name}: set the environment variable {variable}")))
+        .map_err(|_| CliError::usage(format_args!("--set {name}: set the environment variable {variable}")))
 }
 
 impl Case {
@@ -63,7 +63,7 @@ impl Case {
 
     /// Checks that each secret setting that `case.json` omits is available, either from the environment or
     /// from `run.json`.
-    pub(super) fn resolve_secrets(&mut self) -> Result<(), Refusal> {
+    pub(super) fn resolve_secrets(&mut self) -> Result<(), CliError> {
         let Some(file) = self.file.clone() else { return Ok(()) };
         // Skip the options that the system file declares secret, because the runner resolves those itself.
         let system = runner::systems::find(self.chosen.common.system(), &Lookup::default()).ok();
@@ -82,7 +82,7 @@ impl Case {
             // trivial or only suspected to be secret, or if an earlier release wrote the file.
             let recorded = || RunSetup::read(file.parent()?).ok()?.settings.remove(name);
             *value = recorded().filter(|value| !is_redacted(value)).ok_or_else(|| {
-                Refusal::wrong(format_args!(
+                CliError::usage(format_args!(
                     "{}: the value of `{name}` was not saved, because it looks like a secret; set the environment \
                      variable {variable}",
                     file.display()

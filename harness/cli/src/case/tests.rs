@@ -162,7 +162,7 @@ fn wrong_files_are_rejected_with_a_reason() {
 
 /// Loads a saved case that kills n2, originally the `db` node, in a project that now has `roles`. `files` are
 /// added to the case's directory.
-fn replay_with_roles(files: &[(&str, &str)], roles: [(&str, u16); 2]) -> Result<Case, Refusal> {
+fn replay_with_roles(files: &[(&str, &str)], roles: [(&str, u16); 2]) -> Result<Case, CliError> {
     let system = |roles: [(&str, u16); 2]| {
         let roles =
             roles.map(|(name, nodes)| format!("role.{name} = {{ nodes = {nodes}, start = ['true'] }}\n"));

@@ -4,7 +4,7 @@
 //! fix. A new value is taken to be the user's change, like `--set`.
 
 use history::printable;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::words::quote;
 use runner::{ComposeVariable, ComposeVariables};
 
@@ -12,7 +12,7 @@ use super::Case;
 
 impl Case {
     /// Replaces the case's Compose variables with the current ones. Fails if one of them is no longer set.
-    pub(super) fn update_variables(&mut self) -> Result<(), Refusal> {
+    pub(super) fn update_variables(&mut self) -> Result<(), CliError> {
         let chosen = self.chosen.common.system();
         let system = self.unpacked.as_ref().map_or(chosen, |unpacked| &unpacked.system);
         if !runner::systems::is_file(system) {
@@ -37,7 +37,7 @@ pub(super) fn agree(one: &ComposeVariables, other: &ComposeVariables) -> bool {
 }
 
 /// Describes each variable whose value is known to have changed. Fails if variables are no longer set.
-fn changes(saved: &ComposeVariables, current: &ComposeVariables) -> Result<Vec<String>, Refusal> {
+fn changes(saved: &ComposeVariables, current: &ComposeVariables) -> Result<Vec<String>, CliError> {
     use ComposeVariable::{EnvFile, Hidden, Unset, Value};
     let mut changes = Vec::new();
     let mut missing = Vec::new();
@@ -57,7 +57,7 @@ fn changes(saved: &ComposeVariables, current: &ComposeVariables) -> Result<Vec<S
     if missing.is_empty() {
         return Ok(changes);
     }
-    Err(Refusal::wrong(format_args!(
+    Err(CliError::usage(format_args!(
         "the saved case had Compose variables that aren't set now, so this would test another system: {}\n  \
          hint: set them again, or set them to an empty value to do without",
         missing.join(" ")

@@ -12,7 +12,7 @@ use history::{
     Asked, Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
 };
 use maud::Html;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::page::RunPage;
 use report::{SavedEngine, overwrite, threads};
 use runner::results::{CheckedHistory, html_of_stored_run};
@@ -77,7 +77,7 @@ pub(super) fn load<O: Operation>(
     args: &CheckArgs,
     source: Source,
     knows: impl Fn(&O) -> bool,
-) -> Result<Loaded<O>, Refusal> {
+) -> Result<Loaded<O>, CliError> {
     let path = source.path.clone();
     let mut pairing = Pairing::default();
     let (lines, mut reader, remarks) = read_lines::<O>(model, args, source, &mut |line| pairing.push(line))?;
@@ -95,14 +95,15 @@ pub(super) fn read_lines<O: Operation>(
     args: &CheckArgs,
     source: Source,
     keep: &mut dyn FnMut(Line<O, O::Ret>),
-) -> Result<(u64, Reader<impl BufRead + use<O>, O>, Remarks), Refusal> {
+) -> Result<(u64, Reader<impl BufRead + use<O>, O>, Remarks), CliError> {
     let path = source.path.clone();
     let format = source.format;
     let mut remarks = source.remarks();
     let mut reader = source.reader::<O>().with_impossible_answers().ahead_on(threads::count());
     let mut lines = 0;
     while let Some(line) = reader.next() {
-        let line = line.map_err(|error| source::unfit_ops(&path, format, model, args.model(), &error))?;
+        let line =
+            line.map_err(|error| source::unsupported_ops(&path, format, model, args.model(), &error))?;
         if reader.is_at_ambiguous_read()
             && let Line::Client(read) = &line
         {
@@ -116,7 +117,7 @@ pub(super) fn read_lines<O: Operation>(
 }
 
 /// Reads a whole file of transactions in a format that has no real-time order.
-pub(super) fn load_untimed(args: &CheckArgs, source: Source) -> Result<Loaded<Txn>, Refusal> {
+pub(super) fn load_untimed(args: &CheckArgs, source: Source) -> Result<Loaded<Txn>, CliError> {
     let path = source.path.clone();
     let (history, lines, mut remarks) = source.read_untimed()?;
     if args.online {
@@ -132,7 +133,7 @@ pub(super) fn check_whole<O: Operation>(
     Loaded { path, mut history, lines, remarks }: Loaded<O>,
     run: Option<&OriginalRun>,
     budget: &Budget,
-) -> Result<Findings, Refusal> {
+) -> Result<Findings, CliError> {
     let times =
         history.attempts.iter().map(|attempt| checker.time_use(&attempt.op)).max().unwrap_or(TimeUse::None);
     guesses::require_times(checker.name(), &path, times, &remarks)?;
@@ -315,7 +316,7 @@ fn audit<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     path: &Path,
     history: &History<O, O::Ret>,
-) -> Result<Option<String>, Refusal> {
+) -> Result<Option<String>, CliError> {
     reject_if_unsupported(checker.audit().and_then(|audit| audit(history)), checker.name(), path)
 }
 
@@ -323,11 +324,13 @@ fn reject_if_unsupported(
     caveat: Option<Caveat>,
     model: &str,
     path: &Path,
-) -> Result<Option<String>, Refusal> {
+) -> Result<Option<String>, CliError> {
     match caveat {
         None => Ok(None),
         Some(Caveat::Unchecked(why)) => Ok(Some(why)),
-        Some(unfit) => Err(source::refuse(path, format_args!("for {}, {unfit}", the_model(model)))),
+        Some(uncheckable_reason) => {
+            Err(source::file_error(path, format_args!("for {}, {uncheckable_reason}", the_model(model))))
+        }
     }
 }
 
@@ -358,7 +361,7 @@ fn write_page(
     remarks: &[String],
     assessment: &Assessment,
     run: Option<&OriginalRun>,
-) -> Result<(), Refusal> {
+) -> Result<(), CliError> {
     let (verdict, reason) = output::summary(found, run);
     let title = path.display().to_string();
     let text = if let Some(run) = run {
@@ -373,7 +376,7 @@ fn write_page(
     };
     let text = text + overwrite::PAGE;
     std::fs::write(page, text)
-        .map_err(|error| Refusal::wrong(format_args!("--html {}: {error}", page.display())))
+        .map_err(|error| CliError::usage(format_args!("--html {}: {error}", page.display())))
 }
 
 /// Checks the history while it is read.
@@ -384,7 +387,7 @@ pub(super) fn check_online<O: Operation>(
     run: Option<&OriginalRun>,
     budget: &Budget,
     knows: impl Fn(&O) -> bool,
-) -> Result<Findings, Refusal> {
+) -> Result<Findings, CliError> {
     let path = source.path.clone();
     let format = source.format;
     let mut remarks = source.remarks();
@@ -419,10 +422,10 @@ pub(super) fn check_online<O: Operation>(
         Some(next)
     });
     let watched = online::watch(checker, lines, budget.memory, look);
-    let mut watched =
-        watched.map_err(|error| source::unfit_ops(&path, format, checker.name(), args.model(), &error))?;
-    if let Some(refusal) = unknown {
-        return Err(refusal);
+    let mut watched = watched
+        .map_err(|error| source::unsupported_ops(&path, format, checker.name(), args.model(), &error))?;
+    if let Some(error) = unknown {
+        return Err(error);
     }
     remarks.add(&path, &reader)?;
     guesses::require_times(checker.name(), &path, times, &remarks)?;
@@ -432,7 +435,7 @@ pub(super) fn check_online<O: Operation>(
         && times != TimeUse::None
         && run.is_none()
     {
-        return Err(source::refuse(&path, guesses::ask_for_unit(units)));
+        return Err(source::file_error(&path, guesses::ask_for_unit(units)));
     }
     watched.verdict = with_impossible_answer(watched.verdict, &remarks);
     let unchecked = audit(checker, &path, &watched.excerpt)?;
@@ -477,6 +480,6 @@ pub(super) fn check_online<O: Operation>(
     })
 }
 
-fn unknown_op<O: Operation>(model: &str, path: &Path, op: &O, index: u64) -> Refusal {
-    source::refuse(path, format_args!("the model {model} has no op `{}` (index {index})", op.ask().f))
+fn unknown_op<O: Operation>(model: &str, path: &Path, op: &O, index: u64) -> CliError {
+    source::file_error(path, format_args!("the model {model} has no op `{}` (index {index})", op.ask().f))
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use checker::{Assessment, TimeUse, Verdict};
 use history::{FINAL_READ, History, Operation, TimeUnit, printable};
-use report::exit::Refusal;
+use report::exit::CliError;
 use transactions::Level;
 
 use super::found::the_model;
@@ -83,9 +83,9 @@ pub(super) fn require_times(
     path: &Path,
     times: TimeUse,
     remarks: &Remarks,
-) -> Result<(), Refusal> {
+) -> Result<(), CliError> {
     match remarks.doubt.filter(|_| times == TimeUse::Required) {
-        Some(doubt) => Err(source::refuse(path, format_args!("{model} needs timestamps, but {doubt}"))),
+        Some(doubt) => Err(source::file_error(path, format_args!("{model} needs timestamps, but {doubt}"))),
         None => Ok(()),
     }
 }
@@ -121,7 +121,7 @@ pub(super) fn require_same_verdict<O: Operation>(
     assessment: &Assessment,
     (guessed, other): (TimeUnit, TimeUnit),
     assess: impl Fn(&mut History<O, O::Ret>) -> Assessment,
-) -> Result<(), Refusal> {
+) -> Result<(), CliError> {
     let mut history = with_times(history, &|time| {
         let converted =
             u128::from(time) * u128::from(other.nanoseconds()) / u128::from(guessed.nanoseconds());
@@ -135,7 +135,10 @@ pub(super) fn require_same_verdict<O: Operation>(
     let assumed =
         assessment.remarks.first().filter(|_| effective_verdict(assessment) == report::Verdict::Valid);
     let notes = assumed.map(|remark| format!("; {remark}"));
-    Err(source::refuse(path, itertools::chain([ask_for_unit((guessed, other))], notes).collect::<String>()))
+    Err(source::file_error(
+        path,
+        itertools::chain([ask_for_unit((guessed, other))], notes).collect::<String>(),
+    ))
 }
 
 pub(super) fn ask_for_unit((guessed, other): (TimeUnit, TimeUnit)) -> String {

@@ -10,7 +10,7 @@ type Op<'a> = Attempt<Untyped<'a>, ()>;
 /// Returns a hint to use `--initial` if an op saw a value that no write could have produced. Only ops invoked
 /// before the first acknowledged write are considered.
 pub(super) fn initial_value_hint(history: &History<Untyped<'_>, ()>, witness: &Witness) -> Option<String> {
-    let has_effect = |op: &&Op<'_>| !op.failed() && !op.op.is_refused(&());
+    let has_effect = |op: &&Op<'_>| !op.failed() && !op.op.is_rejected(&());
     let of_key = history.attempts.iter().filter(|op| op.key == witness.key).filter(has_effect);
     let writes = of_key.clone().filter(|op| op.op.is_write());
     let first_acknowledgement = writes.clone().filter_map(acknowledged).min().unwrap_or(u64::MAX);

@@ -7,7 +7,7 @@ use std::time::Instant;
 use checker::proof::Excerpt;
 use checker::{Budget, Checker as _};
 use history::{History, Txn};
-use report::exit::Refusal;
+use report::exit::CliError;
 use transactions::{Check, Packed};
 
 use super::found::{Findings, Loaded, doubt_about_valid, notes_with_unused_flags, read_lines};
@@ -21,7 +21,7 @@ pub(super) fn prove_or_load(
     args: &CheckArgs,
     source: Source,
     budget: &Budget,
-) -> Result<ControlFlow<Findings, Loaded<Txn>>, Refusal> {
+) -> Result<ControlFlow<Findings, Loaded<Txn>>, CliError> {
     let path = source.path.clone();
     let mut packed = Packed::default();
     let mut excerpt = Excerpt::<Txn>::small();

@@ -4,7 +4,7 @@ use itertools::Itertools as _;
 use model::cache_model::{self, Ask, CI, CacheModel, DEEP, Profile};
 use model::{Figures, Limits, Step, Verdict};
 use report::bugs;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::flags::unknown;
 
 use super::{Core, SearchResult, Searched, table};
@@ -17,14 +17,14 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub(super) fn from(args: &ModelArgs) -> Result<Request, Refusal> {
+    pub(super) fn from(args: &ModelArgs) -> Result<Request, CliError> {
         let bounds = match args.bounds.as_str() {
             "ci" => CI,
             "deep" => DEEP,
             other => return Err(unknown("--bounds", "bounds", other, &["ci", "deep"])),
         };
         if args.explore.is_some() {
-            return Err(Refusal::wrong("--explore needs --system raft"));
+            return Err(CliError::usage("--explore needs --system raft"));
         }
         let chosen = args.profile.iter().map(|name| profile(name)).collect::<Result<Vec<_>, _>>()?;
         let profiles = if chosen.is_empty() { bounds.to_vec() } else { chosen };
@@ -126,7 +126,7 @@ fn meaning(step: cache_model::Step) -> String {
 }
 
 /// Looks up a profile by name, regardless of `--bounds`.
-fn profile(name: &str) -> Result<Profile, Refusal> {
+fn profile(name: &str) -> Result<Profile, CliError> {
     let all = || CI.iter().chain(DEEP);
     all().find(|profile| profile.name == name).copied().ok_or_else(|| {
         let known: Vec<&str> = all().map(|profile| profile.name).collect();

@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 
 use model::{Bounds, Explorer, Figures, Limits, Profile, RaftModel, Verdict};
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::flags::unknown;
 use report::{bugs, render};
 
@@ -17,13 +17,13 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub(super) fn from(args: &ModelArgs) -> Result<Request, Refusal> {
+    pub(super) fn from(args: &ModelArgs) -> Result<Request, CliError> {
         let bounds = Bounds::named(&args.bounds).ok_or_else(|| {
             unknown("--bounds", "bounds", &args.bounds, &Bounds::ALL.map(|bounds| bounds.name))
         })?;
         let bugs = bugs::of_raft("--bug", &args.bug)?;
         if let Some(bug) = bugs.iter().find(|bug| bug.crate_name() != "raft") {
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "--bug {bug}: this bug is in the crate {}, and the model checker runs only the Raft core; try \
                  harness sim",
                 bug.crate_name()
@@ -34,9 +34,9 @@ impl Request {
     }
 
     /// Serves the web explorer for the first profile. Only loopback addresses are accepted.
-    pub(super) fn explore(&self, address: SocketAddr) -> Result<Exit, Refusal> {
+    pub(super) fn explore(&self, address: SocketAddr) -> Result<Exit, CliError> {
         if !address.ip().is_loopback() {
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "--explore {address}: expected a local address, such as 127.0.0.1:3000"
             )));
         }
@@ -44,7 +44,7 @@ impl Request {
         let free = TcpListener::bind(address);
         let address = free
             .and_then(|listener| listener.local_addr())
-            .map_err(|error| Refusal::wrong(format_args!("--explore {address}: {error}")))?;
+            .map_err(|error| CliError::usage(format_args!("--explore {address}: {error}")))?;
         let profile = self.profiles[0];
         render::text(&format!("{}: {}\nhttp://{address}/\n", profile.name, profile.description))?;
         Explorer(RaftModel::new(profile, raft::Bugs::of(self.bugs.iter().copied()))).serve(address);
@@ -94,7 +94,7 @@ impl Core for Request {
 }
 
 /// Looks up a profile by name, regardless of `--bounds`.
-fn profile(name: &str) -> Result<Profile, Refusal> {
+fn profile(name: &str) -> Result<Profile, CliError> {
     let mut all = Bounds::ALL.into_iter().flat_map(|bounds| bounds.profiles);
     all.find(|profile| profile.name == name).copied().ok_or_else(|| {
         let known = Bounds::ALL.into_iter().flat_map(|bounds| bounds.profiles).map(|profile| profile.name);

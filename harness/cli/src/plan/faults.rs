@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use nemesis::{BadFaults, ChainStyle, FaultEntry, FaultList, Faults, Kind, Rhythm, Schedule, UnknownFault};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::flags::{LONGEST, in_seconds, of, seconds};
 use runner::systems::{Layout, System};
 use runner::{Capabilities, InjectionOptions};
@@ -23,12 +23,12 @@ pub(super) fn resolve(
     system: &dyn System,
     layout: &Layout,
     place: Capabilities,
-) -> Result<(Faults, InjectionOptions), Refusal> {
+) -> Result<(Faults, InjectionOptions), CliError> {
     let nemesis = with_upgrade(args, case.schedule.is_some())?;
     let (generated, left_out) = faults(&nemesis, system, layout, place)?;
     let generated = generated.in_chain(args.chain);
     if args.chain.is_some() && generated.chain().is_none() {
-        return Err(Refusal::wrong("--chain needs faults, such as --nemesis partition,kill"));
+        return Err(CliError::usage("--chain needs faults, such as --nemesis partition,kill"));
     }
 
     // An explicit schedule replaces the randomly generated faults.
@@ -54,10 +54,10 @@ pub(super) fn resolve(
 
 /// Returns the value of `--nemesis`, adjusted for `--upgrade-to`. An upgrade is implemented by the `restart`
 /// fault.
-fn with_upgrade(args: &RunFlags, has_schedule: bool) -> Result<FaultList, Refusal> {
+fn with_upgrade(args: &RunFlags, has_schedule: bool) -> Result<FaultList, CliError> {
     let mut list = args.common.nemesis();
     if args.upgrade_to.is_none() && list.contains("upgrade") {
-        return Err(Refusal::wrong("--nemesis: the fault `upgrade` needs --upgrade-to PATH"));
+        return Err(CliError::usage("--nemesis: the fault `upgrade` needs --upgrade-to PATH"));
     }
     if args.upgrade_to.is_none() || has_schedule || list.is_all() {
         return Ok(list);
@@ -73,14 +73,14 @@ fn faults(
     system: &dyn System,
     layout: &Layout,
     place: Capabilities,
-) -> Result<(Faults, Vec<Kind>), Refusal> {
+) -> Result<(Faults, Vec<Kind>), CliError> {
     // Check for unsupported faults first. The system can explain why it doesn't support a fault, whereas the
     // parser would only give a generic error.
     let mut kinds = list.entries.iter().filter_map(FaultEntry::kind);
     if let Some((kind, why)) =
         kinds.find_map(|kind| Some((kind, system.spec().unsupported_faults.get(&kind)?)))
     {
-        return Err(Refusal::wrong(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));
+        return Err(CliError::usage(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));
     }
 
     // `all` selects the system's default faults, minus any that the nodes' environment doesn't support. The
@@ -94,7 +94,7 @@ fn faults(
         let own = layout.roles().custom_faults().join(", ");
         let lists_names = matches!(error, BadFaults::Fault(_)) && !own.is_empty();
         let own = if lists_names { format!(" (the system file adds {own})") } else { String::new() };
-        Refusal::wrong(format_args!("--nemesis: {error}{own}"))
+        CliError::usage(format_args!("--nemesis: {error}{own}"))
     })?;
 
     // Some faults need a minimum number of hosts. `all` skips such a fault, but naming it explicitly is an
@@ -107,7 +107,7 @@ fn faults(
             && faults.is_empty()
             && layout.has_running_nodes()
         {
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "--nemesis all: there is no fault to inject, because {why}; you can still name a fault on \
                  the clients' links"
             )));
@@ -122,9 +122,9 @@ fn faults(
     }
 }
 
-fn chain_style(case: &Case, args: &RunFlags) -> Result<ChainStyle, Refusal> {
+fn chain_style(case: &Case, args: &RunFlags) -> Result<ChainStyle, CliError> {
     if args.chain.is_none() && (args.long_fault.is_some() || args.steer_elections) {
-        return Err(Refusal::wrong("--long-fault and --steer-elections need --chain"));
+        return Err(CliError::usage("--long-fault and --steer-elections need --chain"));
     }
     let duration = |flag, value: Option<f64>| value.map(|value| seconds(flag, value, LONGEST)).transpose();
     Ok(ChainStyle {
@@ -136,13 +136,13 @@ fn chain_style(case: &Case, args: &RunFlags) -> Result<ChainStyle, Refusal> {
     })
 }
 
-fn rhythm(text: &str) -> Result<Rhythm, Refusal> {
+fn rhythm(text: &str) -> Result<Rhythm, CliError> {
     let parse =
         |part: &str| in_seconds(part).ok().and_then(|value| seconds("--interval", value, LONGEST).ok());
     let (on, off) = text.split_once(',').unwrap_or((text, text));
     match parse(on).zip(parse(off)) {
         Some((on, off)) => Ok(Rhythm { on, off, ..Rhythm::default() }),
-        None => Err(Refusal::wrong(format_args!(
+        None => Err(CliError::usage(format_args!(
             "--interval {text}: expected the seconds with a fault and the seconds without one, such as 5,5"
         ))),
     }
@@ -155,7 +155,7 @@ pub(super) fn time_limit(
     rhythm: Rhythm,
     system: &dyn System,
     layout: &Layout,
-) -> Result<Duration, Refusal> {
+) -> Result<Duration, CliError> {
     let common = &args.common;
     let schedule = faults.schedule();
     let mut limit = common.time_limit_for(schedule.and_then(Schedule::last), LONGEST)?;

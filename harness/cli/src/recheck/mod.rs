@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use history::text::count;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::flags::{LONGEST, seconds, writable_folder};
 use report::formats::TestCase;
 use report::recheck::{Recheck, Variations};
@@ -26,10 +26,10 @@ use crate::saved_findings::{self, Located};
 use crate::search;
 
 /// The directory and the result of each finding.
-type Results = Vec<(String, Result<Recheck, Refusal>)>;
+type Results = Vec<(String, Result<Recheck, CliError>)>;
 
 /// Runs `harness recheck`.
-pub(crate) fn recheck(args: &RecheckArgs, password: Option<&Password>) -> Result<Exit, Refusal> {
+pub(crate) fn recheck(args: &RecheckArgs, password: Option<&Password>) -> Result<Exit, CliError> {
     let output = &args.destination.output;
     output.reports.check()?;
     let mut cases = Vec::new();
@@ -40,12 +40,12 @@ pub(crate) fn recheck(args: &RecheckArgs, password: Option<&Password>) -> Result
     output.report("harness recheck", cases, result)
 }
 
-fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Results, Refusal> {
+fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Results, CliError> {
     let budget = seconds("--for", args.budget, LONGEST)?;
     threads::use_threads(args.threads)?;
     let findings = saved_findings::find_all(&args.findings)?;
     if findings.is_empty() {
-        return Err(Refusal::wrong(format_args!(
+        return Err(CliError::usage(format_args!(
             "{}: there is no finding to recheck",
             args.findings[0].display()
         )));
@@ -76,7 +76,7 @@ fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Result
         }
         // Skip the remaining findings after a harness failure, because it may have left a fault active. A
         // usage error affects only this finding.
-        let must_stop = result.as_ref().is_err_and(|error| !error.is_wrong());
+        let must_stop = result.as_ref().is_err_and(|error| !error.is_usage());
         results.push((name, result));
         if must_stop {
             break;
@@ -86,7 +86,7 @@ fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Result
 }
 
 /// Rejects flags that don't apply to this type of finding, such as `--bin` for a simulation.
-fn check_flags(args: &RecheckArgs, Located { directory, saved }: &Located) -> Result<(), Refusal> {
+fn check_flags(args: &RecheckArgs, Located { directory, saved }: &Located) -> Result<(), CliError> {
     let (accepted, advice): (&[&str], _) = match saved.engine {
         SavedEngine::Run => (&["--system", "--set", "--bin", "--bug"], "use --set, --bin or --system"),
         SavedEngine::Sim => {
@@ -96,7 +96,7 @@ fn check_flags(args: &RecheckArgs, Located { directory, saved }: &Located) -> Re
     };
     match args.changes.flags().into_iter().find(|flag| !accepted.contains(flag)) {
         Some(flag) => {
-            Err(Refusal::wrong(format_args!("{flag} doesn't apply to {}; {advice}", directory.display())))
+            Err(CliError::usage(format_args!("{flag} doesn't apply to {}; {advice}", directory.display())))
         }
         None => Ok(()),
     }
@@ -107,7 +107,7 @@ fn recheck_one(
     located: &Located,
     password: Option<&Password>,
     budget: Duration,
-) -> Result<Recheck, Refusal> {
+) -> Result<Recheck, CliError> {
     let Located { directory, saved } = located;
     if !is_interrupted() {
         let name = if saved.name.is_empty() { String::new() } else { format!(" ({})", saved.name) };
@@ -132,7 +132,7 @@ fn recheck_one(
         recheck
     };
 
-    let out = std::path::absolute(&args.destination.out).map_err(Refusal::broken)?;
+    let out = std::path::absolute(&args.destination.out).map_err(CliError::internal)?;
     match saved.engine {
         SavedEngine::Run => run(&search::RunVariations::of_finding(located, args, password)?, &out),
         #[cfg(feature = "full")]
@@ -145,7 +145,7 @@ fn recheck_one(
 }
 
 /// Prints the results, and returns the worst exit code.
-fn conclude(args: &RecheckArgs, mut results: Results) -> Result<Exit, Refusal> {
+fn conclude(args: &RecheckArgs, mut results: Results) -> Result<Exit, CliError> {
     if let [(_, Err(_))] = results[..] {
         return results.remove(0).1.map(|_| Exit::Unknown);
     }
@@ -184,18 +184,18 @@ fn conclude(args: &RecheckArgs, mut results: Results) -> Result<Exit, Refusal> {
     }
 
     let errors = results.iter().filter_map(|(_, result)| result.as_ref().err());
-    let exits = errors.map(|error| if error.is_wrong() { Exit::Wrong } else { Exit::Broken });
+    let exits = errors.map(|error| if error.is_usage() { Exit::Usage } else { Exit::Internal });
     Ok(exits.fold(verdict.into(), Exit::worse))
 }
 
-fn test_case(name: &str, result: &Result<Recheck, Refusal>) -> TestCase {
+fn test_case(name: &str, result: &Result<Recheck, CliError>) -> TestCase {
     match result {
         Ok(recheck) => recheck.test_case(name),
         Err(error) => TestCase::of_error(name, error),
     }
 }
 
-fn object(name: &str, result: &Result<Recheck, Refusal>) -> Value {
+fn object(name: &str, result: &Result<Recheck, CliError>) -> Value {
     let mut object = match result {
         Ok(recheck) => recheck.object(),
         Err(error) => json!({ "verdict": Verdict::Unknown, "status": "error", "reason": error.why() }),

@@ -6,7 +6,7 @@ use std::path::{self, Path, PathBuf};
 
 use crash::CrashCase;
 use maelstrom::NodeCase;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::recheck::{SavedCommand, Variations};
 use report::{Board, RecordError, RunRecord, SavedEngine};
 use serde::Deserialize as _;
@@ -27,28 +27,29 @@ pub(super) fn with_variations<T>(
     Located { directory, saved }: &Located,
     changes: &Changes,
     out: &Path,
-    work: impl FnOnce(&dyn Variations) -> Result<T, Refusal>,
-) -> Result<T, Refusal> {
-    let wrong = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", directory.display()));
-    let command = saved.command.as_ref().ok_or_else(|| wrong(&"finding.json has no `command`"))?;
+    work: impl FnOnce(&dyn Variations) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    let usage_error =
+        |why: &dyn std::fmt::Display| CliError::usage(format_args!("{}: {why}", directory.display()));
+    let command = saved.command.as_ref().ok_or_else(|| usage_error(&"finding.json has no `command`"))?;
     let case = match saved.engine {
         SavedEngine::Crash => read_case(directory)?.map(ProgramCase::Crash),
         _ => read_case(directory)?.map(ProgramCase::Node),
     };
     let case = match case {
         Some(case) => case,
-        None => stored::case_from_command(command).map_err(|error| wrong(&error.why()))?,
+        None => stored::case_from_command(command).map_err(|error| usage_error(&error.why()))?,
     };
     let bin = changed_bin(changes)?;
 
-    let here = env::current_dir().map_err(Refusal::broken)?;
+    let here = env::current_dir().map_err(CliError::internal)?;
     let absolute = here.join(directory);
     if changes.words.is_empty() && needs_own_directory(command, &here) {
         Board::new().line(&format!(
             "note: its files aren't here, so its command runs in {}",
             command.directory.display()
         ));
-        env::set_current_dir(&command.directory).map_err(|error| wrong(&error))?;
+        env::set_current_dir(&command.directory).map_err(|error| usage_error(&error))?;
     }
     let variations = match case {
         ProgramCase::Crash(mut case) => {
@@ -61,7 +62,7 @@ pub(super) fn with_variations<T>(
         }
     };
     let result = variations.and_then(|variations| work(&*variations));
-    env::set_current_dir(here).map_err(Refusal::broken)?;
+    env::set_current_dir(here).map_err(CliError::internal)?;
     result
 }
 
@@ -77,23 +78,23 @@ fn needs_own_directory(command: &SavedCommand, here: &Path) -> bool {
 }
 
 /// Returns the case that a run saved. Runs of earlier releases have none.
-fn read_case<T: DeserializeOwned>(directory: &Path) -> Result<Option<T>, Refusal> {
+fn read_case<T: DeserializeOwned>(directory: &Path) -> Result<Option<T>, CliError> {
     let record = match RunRecord::read(directory) {
         Err(RecordError::Missing(_)) => return Ok(None),
         other => other?,
     };
     Option::deserialize(&record.case).map_err(|error| {
-        Refusal::wrong(format_args!("{}: the saved case is damaged: {error}", directory.display()))
+        CliError::usage(format_args!("{}: the saved case is damaged: {error}", directory.display()))
     })
 }
 
-fn changed_bin(changes: &Changes) -> Result<Option<PathBuf>, Refusal> {
+fn changed_bin(changes: &Changes) -> Result<Option<PathBuf>, CliError> {
     match &changes.bin[..] {
         [] => Ok(None),
         // Make an existing path absolute, because the working directory may change. Leave other names for the
         // `PATH` lookup.
-        [bin] if bin.exists() => path::absolute(bin).map(Some).map_err(Refusal::broken),
+        [bin] if bin.exists() => path::absolute(bin).map(Some).map_err(CliError::internal),
         [bin] => Ok(Some(bin.clone())),
-        _ => Err(Refusal::wrong("--bin: this finding has only one program")),
+        _ => Err(CliError::usage("--bin: this finding has only one program")),
     }
 }

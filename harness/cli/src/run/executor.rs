@@ -4,13 +4,13 @@ use std::io::{self, Write as _};
 use std::sync::Arc;
 use std::time::Instant;
 
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::signals::on_signal;
 use runner::{Plan, Progress};
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-use super::{Failure, Finished, refusal, virtual_time};
+use super::{Failure, Finished, to_cli_error, virtual_time};
 use crate::case::Case;
 use crate::logging::log_warnings;
 use crate::plan::{Job, resolve};
@@ -19,8 +19,8 @@ use crate::run::live::Screen;
 impl Job {
     /// Builds the system's container images, unless this process already has, and stores their IDs in the
     /// job. All child processes then test the same build.
-    pub(crate) fn prepare_system(&mut self) -> Result<(), Refusal> {
-        self.images = resolve(&self.case)?.prepare_images().map_err(|error| refusal(&error))?;
+    pub(crate) fn prepare_system(&mut self) -> Result<(), CliError> {
+        self.images = resolve(&self.case)?.prepare_images().map_err(|error| to_cli_error(&error))?;
         Ok(())
     }
 }
@@ -39,16 +39,16 @@ pub(super) fn runtime() -> io::Result<Runtime> {
 impl Executor {
     /// Validates a job, and prepares this process for it. The process must have no other thread yet, because
     /// it may have to enter a private network.
-    pub(crate) fn prepare(job: Job) -> Result<Executor, Refusal> {
+    pub(crate) fn prepare(job: Job) -> Result<Executor, CliError> {
         // A smoke test has no faults, but must use the network that the real run would use. Saved cases in
         // virtual time depend on this extra plan: see `run_traced` before you remove it.
         let real_run = Job { is_trial: false, ..job.clone() }.plan()?;
-        let network = real_run.enter_network().map_err(|error| refusal(&error))?;
+        let network = real_run.enter_network().map_err(|error| to_cli_error(&error))?;
         if let Some(note) = network.note {
             let _ = writeln!(io::stderr(), "note: {note}");
         }
 
-        let runtime = runtime().map_err(Refusal::broken)?;
+        let runtime = runtime().map_err(CliError::internal)?;
         log_warnings();
         let cancel = CancellationToken::new();
         let stop = cancel.clone();
@@ -85,12 +85,12 @@ impl Executor {
     }
 
     /// Executes one run, and shows its progress on the screen.
-    pub(super) fn execute_with_progress(&self, plan: &Plan) -> Result<Finished, Refusal> {
+    pub(super) fn execute_with_progress(&self, plan: &Plan) -> Result<Finished, CliError> {
         let began = Instant::now();
         let screen = Arc::new(Screen::new(plan.load.time_limit));
         let result = self.execute(plan, screen.clone());
         screen.end();
-        let mut finished = result.map_err(|failure| failure.refusal())?;
+        let mut finished = result.map_err(|failure| failure.to_cli_error())?;
         finished.took = began.elapsed();
         Ok(finished)
     }

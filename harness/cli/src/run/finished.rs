@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::path::Path;
 use std::time::Duration;
 
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::render::Lines;
 use report::{Finding, Folder, Outcome, Verdict};
@@ -95,8 +95,8 @@ impl Finished {
 
     /// Returns an error if the run could not remove all of its faults and resources. The caller must then
     /// start no further runs.
-    pub(crate) fn check_cleanup(&self) -> Result<(), Refusal> {
-        self.record.details.left.as_ref().map_or(Ok(()), |left| Err(Refusal::broken(left)))
+    pub(crate) fn check_cleanup(&self) -> Result<(), CliError> {
+        self.record.details.left.as_ref().map_or(Ok(()), |left| Err(CliError::internal(left)))
     }
 }
 
@@ -113,7 +113,7 @@ impl Failure {
         }
     }
 
-    pub(crate) fn refusal(&self) -> Refusal {
-        if self.is_users { Refusal::wrong(&self.why) } else { Refusal::broken(&self.why) }
+    pub(crate) fn to_cli_error(&self) -> CliError {
+        if self.is_users { CliError::usage(&self.why) } else { CliError::internal(&self.why) }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use nemesis::Rhythm;
-use report::exit::Refusal;
+use report::exit::CliError;
 
 use crate::case::Case;
 use crate::plan::resolve;
@@ -17,7 +17,7 @@ use crate::plan::resolve;
 const STEP: Duration = Duration::from_millis(500);
 
 /// Sets the longest `--interval` at which each named kind of fault gets its turn, if the default is too long.
-pub(super) fn fit_to_time_limit(case: &mut Case) -> Result<(), Refusal> {
+pub(super) fn fit_to_time_limit(case: &mut Case) -> Result<(), CliError> {
     let common = case.flags().common;
     if !common.is_limited() || common.nemesis().entries.len() < 2 {
         return Ok(());

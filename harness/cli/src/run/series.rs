@@ -6,7 +6,7 @@ use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
 use itertools::Itertools as _;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::render::{self, Lines};
 use report::series::{Definition, Engine, Inputs, Part, Series};
 use report::words::quote;
@@ -29,7 +29,7 @@ pub(super) fn run(
     seeds: Range<u64>,
     part: Option<Part>,
     output: &Output,
-) -> Result<Exit, Refusal> {
+) -> Result<Exit, CliError> {
     let cancel = &executor.cancel;
     let definition = definition(executor, plan, seeds.clone());
     let mut series = Series::open(&plan.output.directory, definition, part, &|| inputs(plan))?;
@@ -66,7 +66,7 @@ pub(super) fn run(
         render::json(&json!({
             "verdict": summary.verdict(),
             "runs": finished.iter().map(|run| &run.record).collect::<Vec<_>>(),
-            "error": error.as_ref().map(Refusal::why),
+            "error": error.as_ref().map(CliError::why),
             "coverage": summary.totals().coverage,
             "series": summary.object(),
         }))?;
@@ -104,7 +104,7 @@ impl Engine for Processes<'_> {
 
     const IS_PARALLEL: bool = false;
 
-    fn run(&self, seed: u64, out: &Path) -> Result<Finished, Refusal> {
+    fn run(&self, seed: u64, out: &Path) -> Result<Finished, CliError> {
         self.executor.execute_with_progress(&self.executor.job.plan_for(seed, out)?)
     }
 
@@ -189,7 +189,7 @@ pub(crate) fn checksum_of_files(plan: &Plan) -> u32 {
 }
 
 /// Returns the files, programs and container images that the system consists of.
-pub(crate) fn inputs(plan: &Plan) -> Result<Inputs, Refusal> {
+pub(crate) fn inputs(plan: &Plan) -> Result<Inputs, CliError> {
     let Plan { system, layout, .. } = plan;
     let mut inputs = Inputs::default();
     if layout.has_running_nodes() {
@@ -212,11 +212,14 @@ pub(crate) fn inputs(plan: &Plan) -> Result<Inputs, Refusal> {
     }
 
     if layout.has_containers() {
-        plan.prepare_images().map_err(Refusal::broken)?.into_values().for_each(|image| inputs.add_id(image));
+        plan.prepare_images()
+            .map_err(CliError::internal)?
+            .into_values()
+            .for_each(|image| inputs.add_id(image));
     } else {
         system
             .programs(plan)
-            .map_err(Refusal::wrong)?
+            .map_err(CliError::usage)?
             .iter()
             .for_each(|program| inputs.add_installed(program));
     }

@@ -62,7 +62,7 @@ pub(super) fn report(plan: &Plan, record: &RealRun) -> (String, Exit) {
         works &= *verdict != Ruling::Unknown;
     }
     let _ = writeln!(out, "{}", conclusion(plan, record, works));
-    (out, if works { Exit::Valid } else { Exit::Wrong })
+    (out, if works { Exit::Valid } else { Exit::Usage })
 }
 
 /// Returns the last line of the report. If the check failed and the verdict is unknown, includes the reason,

@@ -20,7 +20,7 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 use itertools::{EitherOrBoth, Itertools as _};
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::render::{self, Lines};
 use report::{Board, Finding, Folder, Kind};
 use runner::Plan;
@@ -63,7 +63,7 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
         ..executor.job.clone()
     };
     let request = Request { machine: Machine::new(plan), job };
-    let save = |case: &Case, folder: &Folder| case.save(folder).map_err(|error| broken(error.why()));
+    let save = |case: &Case, folder: &Folder| case.save(folder).map_err(|error| internal_error(error.why()));
 
     // A run that can't finish under the tracer says nothing about the system, so its verdict is unknown.
     let (mut finished, programs) = match start_machine(executor, &request, Stdio::inherit())? {
@@ -84,13 +84,13 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
         }
     };
     let Some(folder) = finished.outcome.folder.as_deref() else { return Ok(finished) };
-    let folder = Folder::open(folder).map_err(broken)?;
+    let folder = Folder::open(folder).map_err(internal_error)?;
     // A node that crashes at startup leaves no history to compare.
     if !folder.file(COMPARED_FILES[0]).exists() {
         save(&case, &folder)?;
         return Ok(finished);
     }
-    finished.outcome.checksum = checksum(folder.path()).map_err(broken)?;
+    finished.outcome.checksum = checksum(folder.path()).map_err(internal_error)?;
 
     // Verify that the seed really reproduces this run before telling the user so. If the second run is
     // interrupted, ignore its result.
@@ -110,7 +110,7 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     }
 
     // Save the record again, because the traced process didn't know the checksum or the second run's result.
-    finished.record.case = case.to_json().parse().map_err(broken)?;
+    finished.record.case = case.to_json().parse().map_err(internal_error)?;
     if let Err(error) = finished.record.save(&folder) {
         Board::new().line(&format!("note: the results were not updated: {error}"));
     }
@@ -133,43 +133,43 @@ fn reject_hidden_paths(plan: &Plan) -> Result<(), Failure> {
     }
 }
 
-fn broken(why: impl std::fmt::Display) -> Failure {
+fn internal_error(why: impl std::fmt::Display) -> Failure {
     Failure::new(format_args!("virtual time: {why}"), false)
 }
 
 /// Starts a new tracer process to execute the request, and waits for the result.
 fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Result<Ended, Failure> {
-    let mut output = tempfile::tempfile().map_err(broken)?;
+    let mut output = tempfile::tempfile().map_err(internal_error)?;
     let mut command = Command::new("/proc/self/exe");
     command.arg0("harness").arg(MACHINE).env_clear().envs(variables(executor));
     // The tracer exits when its standard input closes. Give it its own process group, so that Ctrl-C reaches
     // only this process. The loop below then stops the tracer by closing the pipe.
     command
         .stdin(Stdio::piped())
-        .stdout(output.try_clone().map_err(broken)?)
+        .stdout(output.try_clone().map_err(internal_error)?)
         .stderr(progress)
         .process_group(0);
     nemesis_net::open_files::restore_limit(&mut command);
-    let line = serde_json::to_string(request).map_err(broken)?;
-    let mut machine = command.spawn().map_err(broken)?;
+    let line = serde_json::to_string(request).map_err(internal_error)?;
+    let mut machine = command.spawn().map_err(internal_error)?;
     let mut input = machine.stdin.take();
     if let Some(input) = &mut input {
         // Ignore a failed write. If the child process has already exited, its output explains why.
         let _ = writeln!(input, "{line}");
     }
-    while machine.try_wait().map_err(broken)?.is_none() {
+    while machine.try_wait().map_err(internal_error)?.is_none() {
         input.take_if(|_| executor.cancel.is_cancelled());
         thread::sleep(POLL_INTERVAL);
     }
 
     let mut text = String::new();
-    output.rewind().and_then(|()| output.read_to_string(&mut text)).map_err(broken)?;
+    output.rewind().and_then(|()| output.read_to_string(&mut text)).map_err(internal_error)?;
     // The child process prints its result as JSON. Missing output is an error, unless the user interrupted
     // the run.
     match serde_json::from_str::<Result<Ended, Failure>>(&text) {
         Ok(ended) => ended,
         Err(_) if executor.cancel.is_cancelled() => Ok(Err("it was interrupted".to_owned())),
-        Err(_) => Err(broken("the run has ended without a result")),
+        Err(_) => Err(internal_error("the run has ended without a result")),
     }
 }
 
@@ -217,7 +217,7 @@ fn repeat(executor: &Executor, request: &Request, folder: &Folder) -> Result<Rep
             )));
         }
     }
-    fs::remove_dir_all(out).map_err(broken)?;
+    fs::remove_dir_all(out).map_err(internal_error)?;
     Ok(Ok(()))
 }
 
@@ -291,40 +291,40 @@ pub(crate) fn helper(words: &[String]) -> Option<Exit> {
         [_, role] if role == TRACED => read_request().and_then(|(request, _)| run_traced(request.job)),
         _ => return None,
     };
-    Some(render::json(&ended).map_or_else(Refusal::tell, |()| Exit::Valid))
+    Some(render::json(&ended).map_or_else(CliError::print, |()| Exit::Valid))
 }
 
 /// Reads the request from standard input. Also returns the raw line, so that the tracer can forward it to the
 /// traced process.
 fn read_request() -> Result<(Request, String), Failure> {
     let mut line = String::new();
-    io::stdin().read_line(&mut line).map_err(broken)?;
-    Ok((serde_json::from_str(&line).map_err(broken)?, line))
+    io::stdin().read_line(&mut line).map_err(internal_error)?;
+    Ok((serde_json::from_str(&line).map_err(internal_error)?, line))
 }
 
 fn run_machine() -> Result<Option<String>, Failure> {
     let (request, line) = read_request()?;
-    request.machine.run(&[TRACED.to_owned()], line.as_bytes()).map_err(broken)
+    request.machine.run(&[TRACED.to_owned()], line.as_bytes()).map_err(internal_error)
 }
 
 fn run_traced(job: Job) -> Result<Ended, Failure> {
-    let failure = |error: Refusal| Failure::new(error.why(), error.is_wrong());
+    let failure = |error: CliError| Failure::new(error.why(), error.is_usage());
     let Executor { runtime, cancel, job } = Executor::prepare(job).map_err(failure)?;
     drop(runtime);
     // Validating a plan runs the commands in `needs`, which use up process IDs. The history records the IDs
     // of the nodes, so the checksums of saved cases depend on three validations before the first node starts.
     job.plan().map_err(failure)?;
     let ended = start_afresh(|| {
-        let runtime = executor::runtime().map_err(broken)?;
+        let runtime = executor::runtime().map_err(internal_error)?;
         let executor = Executor { runtime, cancel, job };
         // Resolve the plan on this thread, so that its random values depend only on the seed.
         let plan = executor.job.plan().map_err(failure)?;
         executor.execute_here(&plan, Arc::new(Screen::new(plan.load.time_limit)))
     });
-    match ended.map_err(broken)? {
+    match ended.map_err(internal_error)? {
         // The tracer may be the reason why the system failed to start, so don't blame the system.
         Err(failure) if failure.is_of_system => Ok(Err(failure.why)),
         Err(failure) => Err(failure),
-        Ok(finished) => Ok(Ok((finished, programs().map_err(broken)?))),
+        Ok(finished) => Ok(Ok((finished, programs().map_err(internal_error)?))),
     }
 }

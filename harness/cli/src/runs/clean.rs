@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use clap::Args;
 use history::text::count;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::past_runs::{PastRun, RunKind, format_size};
 use report::render::{self, Lines};
 use report::{Folder, Verdict};
@@ -57,7 +57,7 @@ struct Outcome<'a> {
 }
 
 /// Runs `harness clean`.
-pub(crate) fn clean(args: &CleanArgs) -> Result<Exit, Refusal> {
+pub(crate) fn clean(args: &CleanArgs) -> Result<Exit, CliError> {
     let out = &args.directory.out;
     let runs = args.directory.scan()?;
     let cutoff = args.older_than.map(|age| SystemTime::now().checked_sub(age).unwrap_or(UNIX_EPOCH));
@@ -90,7 +90,7 @@ pub(crate) fn clean(args: &CleanArgs) -> Result<Exit, Refusal> {
     if !args.dry_run && !outcome.removed.is_empty() {
         update_references(&args.directory, &outcome.removed)?;
     }
-    Ok(if outcome.has_errors { Exit::Broken } else { Exit::Valid })
+    Ok(if outcome.has_errors { Exit::Internal } else { Exit::Valid })
 }
 
 fn remove(out: &Path, run: &PastRun) -> io::Result<()> {
@@ -103,7 +103,7 @@ fn remove(out: &Path, run: &PastRun) -> io::Result<()> {
 
 /// Updates the `latest` symlinks and the HTML index after runs were deleted, and removes parent directories
 /// that are now empty.
-fn update_references(directory: &OutputDirectory, removed: &[&PastRun]) -> Result<(), Refusal> {
+fn update_references(directory: &OutputDirectory, removed: &[&PastRun]) -> Result<(), CliError> {
     let out = &directory.out;
     let remaining = directory.scan()?;
     for (link, kind) in [(Folder::LATEST, RunKind::Run), (Folder::LATEST_SEARCH, RunKind::Search)] {

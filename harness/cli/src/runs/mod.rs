@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use history::printable;
 use history::text::count;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::past_runs::{self, PastRun, format_size};
 use report::words::truncate;
 use report::{Folder, render};
@@ -44,8 +44,8 @@ struct OutputDirectory {
 }
 
 impl OutputDirectory {
-    fn scan(&self) -> Result<Vec<PastRun>, Refusal> {
-        let failure = |error| Refusal::wrong(format_args!("--out {}: {error}", self.out.display()));
+    fn scan(&self) -> Result<Vec<PastRun>, CliError> {
+        let failure = |error| CliError::usage(format_args!("--out {}: {error}", self.out.display()));
         // Reject a missing `--out` directory, which is probably a typo. The default directory is exempt,
         // because it doesn't exist before the first run.
         if self.out != Path::new(DEFAULT_OUT) {
@@ -66,7 +66,7 @@ pub(crate) fn resolve(path: &mut PathBuf, out: Option<&Path>) {
 }
 
 /// Runs `harness runs`.
-pub(crate) fn list(args: &RunsArgs) -> Result<Exit, Refusal> {
+pub(crate) fn list(args: &RunsArgs) -> Result<Exit, CliError> {
     let out = &args.directory.out;
     let runs = args.directory.scan()?;
     if args.json {

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use clap::Args;
 use history::printable;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::past_runs::{self, PastRun};
 use report::{Folder, overwrite, render};
 
@@ -32,14 +32,14 @@ pub(crate) struct OpenArgs {
 }
 
 /// Runs `harness open`.
-pub(crate) fn open(args: &OpenArgs) -> Result<Exit, Refusal> {
+pub(crate) fn open(args: &OpenArgs) -> Result<Exit, CliError> {
     let out = &args.directory.out;
     let page = if let Some(run) = &args.run {
         report(run.clone(), out)?
     } else {
         let runs = args.directory.scan()?;
         if runs.is_empty() {
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "there are no runs in {}; start one with `harness run`",
                 out.display()
             )));
@@ -49,7 +49,7 @@ pub(crate) fn open(args: &OpenArgs) -> Result<Exit, Refusal> {
 
     // Resolve the path, so that the browser can't mistake it for a flag, and so that it stays valid when the
     // `latest` symlink changes.
-    let page = page.canonicalize().map_err(Refusal::broken)?;
+    let page = page.canonicalize().map_err(CliError::internal)?;
     render::text(&format!("{}\n", printable(&page.to_string_lossy())))?;
     if let Some(browser) = browser()
         && let Err(error) = launch(&browser, &page)
@@ -59,19 +59,19 @@ pub(crate) fn open(args: &OpenArgs) -> Result<Exit, Refusal> {
     Ok(Exit::Valid)
 }
 
-fn report(mut run: PathBuf, out: &Path) -> Result<PathBuf, Refusal> {
+fn report(mut run: PathBuf, out: &Path) -> Result<PathBuf, CliError> {
     resolve(&mut run, Some(out));
     if run.is_file() && run.extension().is_some_and(|extension| extension == "html") {
         return Ok(run);
     }
     if !run.is_dir() {
-        return Err(Refusal::wrong(format_args!(
+        return Err(CliError::usage(format_args!(
             "{} is not a run directory; `harness runs` lists them",
             run.display()
         )));
     }
     past_runs::report_of(&run).ok_or_else(|| {
-        Refusal::wrong(format_args!(
+        CliError::usage(format_args!(
             "{} has no report, perhaps because it is still running or was interrupted",
             run.display()
         ))
@@ -79,10 +79,10 @@ fn report(mut run: PathBuf, out: &Path) -> Result<PathBuf, Refusal> {
 }
 
 /// Writes `index.html`, which lists all runs, into the output directory. Returns its path.
-pub(super) fn write_index(out: &Path, runs: &[PastRun]) -> Result<PathBuf, Refusal> {
+pub(super) fn write_index(out: &Path, runs: &[PastRun]) -> Result<PathBuf, CliError> {
     let path = out.join(INDEX);
     if path.symlink_metadata().is_ok() && !is_own_index(&path) {
-        return Err(Refusal::wrong(format_args!(
+        return Err(CliError::usage(format_args!(
             "{} was not written by the harness; move it away",
             path.display()
         )));

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use report::Folder;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 
 use super::{OutputDirectory, resolve};
 use crate::run_summary::summary;
@@ -27,7 +27,7 @@ pub(crate) struct ShowArgs {
 }
 
 /// Runs `harness show`.
-pub(crate) fn show(args: &ShowArgs) -> Result<Exit, Refusal> {
+pub(crate) fn show(args: &ShowArgs) -> Result<Exit, CliError> {
     let mut run = args.run.clone();
     resolve(&mut run, Some(&args.directory.out));
     let record = runner::Observed::read(&run)?;

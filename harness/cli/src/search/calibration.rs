@@ -10,7 +10,7 @@ use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 use nemesis::{Kind, Link, Time};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::signals::is_interrupted;
 use runner::RealRun;
 use serde_json::{Value, json};
@@ -65,7 +65,7 @@ pub(super) fn calibrate(
     mix: &Mix,
     launcher: &Launcher,
     budget: Duration,
-) -> Result<Option<(Calibration, Vec<Link>)>, Refusal> {
+) -> Result<Option<(Calibration, Vec<Link>)>, CliError> {
     let layout = &mix.plan().layout;
     let timeout = layout.failover_timeout();
     let wait = timeout.unwrap_or(budget.clamp(MIN_WAIT, MAX_WAIT));
@@ -81,7 +81,7 @@ pub(super) fn calibrate(
         case.chosen.common.time_limit = Some(0.1);
     }
 
-    let directory = tempfile::tempdir().map_err(Refusal::broken)?;
+    let directory = tempfile::tempdir().map_err(CliError::internal)?;
     let job = Job { repeats_failures: false, ..Job::new(case, directory.path().to_owned(), KeepArg::Never) };
     let Ended::Outcome(outcome) = launcher.run(job, &is_interrupted)? else { return Ok(None) };
     let Some(run) = record_of(&outcome)? else {

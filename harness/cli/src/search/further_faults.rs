@@ -7,7 +7,7 @@
 use itertools::Itertools as _;
 use nemesis::{Aim, Fault, Grudge, Kind, RequestCounts, Roles, Step};
 use report::Targets;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::recheck::SavedFinding;
 use runner::RealRun;
 
@@ -21,7 +21,7 @@ pub(super) fn without_known_faults(
     case: &Case,
     run: &RealRun,
     known: &[&SavedFinding],
-) -> Result<Option<Case>, Refusal> {
+) -> Result<Option<Case>, CliError> {
     // If a known bug needs no fault, removing faults can't rule it out.
     let needs_no_fault = known.iter().any(|saved| saved.faults.is_empty() && saved.targets.is_empty());
     let has_further_fault = run.faults.iter().any(|fault| {
@@ -44,7 +44,7 @@ pub(super) fn without_known_faults(
 
 /// Returns the run's case without the disk damage that many systems don't promise to survive: bit flips, and
 /// the `posix` crash model unless the user chose it.
-pub(super) fn without_damage(case: &Case, run: &RealRun) -> Result<Case, Refusal> {
+pub(super) fn without_damage(case: &Case, run: &RealRun) -> Result<Case, CliError> {
     let (mut candidate, ..) = first_candidate(case, run)?;
     let mut steps = candidate.steps.clone();
     steps.retain(|step| step.aim.kind() != Kind::BitFlip);

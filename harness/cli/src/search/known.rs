@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::recheck::SavedFinding;
 use report::words::{program, quote};
 use report::{Finding, Folder, Kind, Naming, Outcome, RunRecord, SavedEngine, Severity, Verdict};
@@ -49,14 +49,14 @@ enum Repetition {
 impl KnownFindings {
     /// Reads the findings in the `--known` directories. Skips findings that aren't from real runs, such as
     /// simulations, because a search can't produce them.
-    pub(super) fn read(paths: &[PathBuf]) -> Result<KnownFindings, Refusal> {
+    pub(super) fn read(paths: &[PathBuf]) -> Result<KnownFindings, CliError> {
         let findings = saved_findings::find_all(paths);
         let mut findings =
-            findings.map_err(|error| Refusal::wrong(format_args!("--known {}", error.why())))?;
+            findings.map_err(|error| CliError::usage(format_args!("--known {}", error.why())))?;
         findings.retain(|located| located.saved.engine == SavedEngine::Run);
         if let Some(Located { directory, .. }) = findings.iter().find(|located| located.saved.name.is_empty())
         {
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "--known {}: this finding is from an earlier release, and has no name; repeat it with `harness run \
                  --replay`, and `harness reduce` the new run",
                 directory.display()
@@ -101,7 +101,7 @@ impl KnownFindings {
     }
 
     /// Returns the saved findings that match a finding of this run.
-    fn matches(&self, case: &Case, outcome: &Outcome) -> Result<Vec<&KnownFinding>, Refusal> {
+    fn matches(&self, case: &Case, outcome: &Outcome) -> Result<Vec<&KnownFinding>, CliError> {
         self.matches_by(case, outcome, Identity::matches)
     }
 
@@ -111,7 +111,7 @@ impl KnownFindings {
         case: &Case,
         outcome: &Outcome,
         is_same_system: fn(&Identity, &Identity) -> bool,
-    ) -> Result<Vec<&KnownFinding>, Refusal> {
+    ) -> Result<Vec<&KnownFinding>, CliError> {
         let is_explained =
             |saved: &SavedFinding| outcome.findings().any(|finding| saved.explains(finding, outcome));
         let is_named = |saved: &SavedFinding| outcome.findings().any(|finding| saved.names(finding));
@@ -137,8 +137,8 @@ impl KnownFindings {
         &self,
         case: &Case,
         outcome: &mut Outcome,
-        run: &dyn Fn(&Case) -> Result<Ended, Refusal>,
-    ) -> Result<Vec<&KnownFinding>, Refusal> {
+        run: &dyn Fn(&Case) -> Result<Ended, CliError>,
+    ) -> Result<Vec<&KnownFinding>, CliError> {
         let mut matches = self.matches(case, outcome)?;
         let similar = self.matches_by(case, outcome, Identity::matches_chosen)?;
         for &known in &similar {
@@ -164,8 +164,8 @@ impl KnownFindings {
         known: &KnownFinding,
         case: &Case,
         outcome: &Outcome,
-        run: &dyn Fn(&Case) -> Result<Ended, Refusal>,
-    ) -> Result<Option<bool>, Refusal> {
+        run: &dyn Fn(&Case) -> Result<Ended, CliError>,
+    ) -> Result<Option<bool>, CliError> {
         let mut case = match record_of(outcome)? {
             Some(record) => first_candidate(case, &record)?.0.to_case(),
             None => case.clone(),
@@ -198,8 +198,8 @@ impl KnownFindings {
         seed: u64,
         case: &mut Case,
         outcome: &mut Outcome,
-        run: &dyn Fn(&Case) -> Result<Ended, Refusal>,
-    ) -> Result<(), Refusal> {
+        run: &dyn Fn(&Case) -> Result<Ended, CliError>,
+    ) -> Result<(), CliError> {
         // Strip a suffix such as "(after a flipped bit)" from findings that also occur without that damage,
         // so that they can match a known finding.
         let ordinary = self.known_without_damage(case, outcome, run)?;
@@ -264,8 +264,8 @@ impl KnownFindings {
         &self,
         case: &Case,
         outcome: &Outcome,
-        run: &dyn Fn(&Case) -> Result<Ended, Refusal>,
-    ) -> Result<Vec<Finding>, Refusal> {
+        run: &dyn Fn(&Case) -> Result<Ended, CliError>,
+    ) -> Result<Vec<Finding>, CliError> {
         let is_saved = |finding: &Finding| self.0.iter().any(|known| known.saved.explains(finding, outcome));
         let mut findings = outcome.findings().cloned().collect_vec();
         findings.retain(|finding| !is_saved(finding) && is_saved(&without_precondition(finding)));
@@ -290,8 +290,8 @@ impl KnownFindings {
     fn repeat(
         &self,
         mut case: Case,
-        run: &dyn Fn(&Case) -> Result<Ended, Refusal>,
-    ) -> Result<Repetition, Refusal> {
+        run: &dyn Fn(&Case) -> Result<Ended, CliError>,
+    ) -> Result<Repetition, CliError> {
         let mut result = Repetition::Undecided;
         let repeats = if case.flags().virtual_time { 1 } else { REPEATS };
         for _ in 0..repeats {
@@ -355,7 +355,7 @@ impl KnownFindings {
 
 /// Returns the error for a finding whose faults may not all be necessary. It would hide any other bug that
 /// one of them triggers.
-fn unreduced_error(directory: &Path, saved: &SavedFinding) -> Refusal {
+fn unreduced_error(directory: &Path, saved: &SavedFinding) -> CliError {
     let harness = program();
     let path = directory.to_string_lossy();
     let fix = if Folder::results_metadata(directory).is_some() {
@@ -366,7 +366,7 @@ fn unreduced_error(directory: &Path, saved: &SavedFinding) -> Refusal {
             quote(&path)
         )
     };
-    Refusal::wrong(format_args!(
+    CliError::usage(format_args!(
         "--known {path}: this finding is not reduced to the faults that it needs, so it could hide another \
          `{}`\n  hint: {fix}; raise its --for if it runs out of time",
         history::printable(&saved.name)

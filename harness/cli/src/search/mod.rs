@@ -44,7 +44,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::flags::{LONGEST, seconds, writable_folder};
 use report::series::{Series, seeds};
 use report::words::{program, quote};
@@ -72,11 +72,11 @@ const MIN_VALID_RUNS: u64 = 5;
 /// share a core.
 const RUNS_PER_CORE: usize = 4;
 /// Runs `harness search`.
-pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Exit, Refusal> {
+pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Exit, CliError> {
     // Validate the flags first, so that a mistake is reported before any run starts.
     let RunArgs { destination, part, flags, .. } = &args.run;
     if args.run.check || args.run.replay.is_some() {
-        return Err(Refusal::wrong("--check and --replay belong to `harness run`"));
+        return Err(CliError::usage("--check and --replay belong to `harness run`"));
     }
     let output = &destination.output;
     output.reports.check()?;
@@ -151,7 +151,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
 }
 
 /// Measures the system's speed if the search needs it, and prints the result.
-fn calibrate(mix: &mut Mix, launcher: &Launcher, budget: Duration) -> Result<Option<Calibration>, Refusal> {
+fn calibrate(mix: &mut Mix, launcher: &Launcher, budget: Duration) -> Result<Option<Calibration>, CliError> {
     if !calibration::is_needed(mix) {
         return Ok(None);
     }
@@ -172,7 +172,7 @@ fn calibrate(mix: &mut Mix, launcher: &Launcher, budget: Duration) -> Result<Opt
 }
 
 /// Sets how many runs may be active concurrently. `given` is the value of `--threads`.
-fn use_threads(given: Option<usize>, plan: &Plan) -> Result<(), Refusal> {
+fn use_threads(given: Option<usize>, plan: &Plan) -> Result<(), CliError> {
     // Concurrent runs would interfere with each other on an external cluster, because they would share its
     // nodes.
     let count = if plan.layout.has_running_nodes() { 1 } else { given.unwrap_or(default_threads(plan)) };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::series::Summary;
 use report::{Example, Group, Known, Output, Verdict, render};
 use serde_json::{Value, json};
@@ -22,8 +22,8 @@ pub(super) fn print_json(
     reductions: &Reductions,
     attempts: &Attempts,
     calibration: Option<Calibration>,
-    error: Option<&Refusal>,
-) -> Result<(), Refusal> {
+    error: Option<&CliError>,
+) -> Result<(), CliError> {
     let totals = summary.totals();
     let finding = |(signature, group): (&String, &Group)| {
         let Example { seed, kind, sentence, evidence, repeat, folder, .. } = &group.smallest;
@@ -48,7 +48,7 @@ pub(super) fn print_json(
         "calibration": calibration.map(Calibration::to_json),
         "coverage": totals.coverage,
         "request_totals": totals.coverage.requests().totals(),
-        "error": error.map(Refusal::why),
+        "error": error.map(CliError::why),
         "series": summary.object(),
     }))
 }
@@ -58,7 +58,7 @@ pub(super) fn print_text(
     novelty: &Novelty,
     attempts: &Attempts,
     output: &Output,
-) -> Result<(), Refusal> {
+) -> Result<(), CliError> {
     let mut details = summary.details();
     let mut terminal = summary.terminal();
     for (signature, attempt) in attempts {

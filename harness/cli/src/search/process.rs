@@ -14,7 +14,7 @@ use std::thread;
 use std::time::Duration;
 
 use nemesis_net::open_files::restore_limit;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::{Finding, Outcome, Severity, Verdict, render};
 use runner::{Password, Silent};
 use serde::{Deserialize, Serialize};
@@ -73,7 +73,7 @@ impl Launcher {
 
     /// Executes a job in a child process. If the machine was overloaded, timeout findings are turned into
     /// notes. The run is interrupted when `must_stop` returns true.
-    pub(super) fn run(&self, job: Job, must_stop: &dyn Fn() -> bool) -> Result<Ended, Refusal> {
+    pub(super) fn run(&self, job: Job, must_stop: &dyn Fn() -> bool) -> Result<Ended, CliError> {
         let Response { mut ended, may_be_overload } = self.run_unfiltered(job, must_stop)?;
         if may_be_overload && let Ended::Outcome(outcome) = &mut ended {
             discount(outcome, "not counted, because the machine was overloaded", |finding| {
@@ -88,14 +88,14 @@ impl Launcher {
         &self,
         mut job: Job,
         must_stop: &dyn Fn() -> bool,
-    ) -> Result<Response, Refusal> {
+    ) -> Result<Response, CliError> {
         if runner::systems::is_file(job.case.flags().common.system())
             && let Err(error) = job.prepare_system()
         {
-            return Ok(Ended::Failure(Failure::new(error.why(), error.is_wrong())).into());
+            return Ok(Ended::Failure(Failure::new(error.why(), error.is_usage())).into());
         }
         let response = self.run_child(job, must_stop);
-        response.map_err(|error| Refusal::broken(format_args!("the process of a run: {error}")))
+        response.map_err(|error| CliError::internal(format_args!("the process of a run: {error}")))
     }
 
     fn run_child(&self, job: Job, must_stop: &dyn Fn() -> bool) -> io::Result<Response> {
@@ -142,14 +142,14 @@ fn content(mut file: File) -> io::Result<String> {
 
 /// The entry point of the child process. Reads a job from stdin, runs it, and prints the result as JSON.
 pub(crate) fn run_case() -> Exit {
-    let failure = |error: Refusal| Ended::Failure(Failure::new(error.why(), error.is_wrong())).into();
-    render::json(&execute().unwrap_or_else(failure)).map_or_else(Refusal::tell, |()| Exit::Valid)
+    let failure = |error: CliError| Ended::Failure(Failure::new(error.why(), error.is_usage())).into();
+    render::json(&execute().unwrap_or_else(failure)).map_or_else(CliError::print, |()| Exit::Valid)
 }
 
-fn execute() -> Result<Response, Refusal> {
+fn execute() -> Result<Response, CliError> {
     let mut line = String::new();
-    io::stdin().read_line(&mut line).map_err(Refusal::broken)?;
-    let Request { job, password } = serde_json::from_str(&line).map_err(Refusal::broken)?;
+    io::stdin().read_line(&mut line).map_err(CliError::internal)?;
+    let Request { job, password } = serde_json::from_str(&line).map_err(CliError::internal)?;
     let executor = Executor::prepare(Job { password: password.map(Password::from), ..job })?;
     let plan = executor.job.plan()?;
     let cancel = executor.cancel.clone();

@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::Path;
 
 use history::text::count;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::signals::is_interrupted;
 use report::{Board, Finding, Naming, Outcome, Severity, Totals, Verdict};
 use serde::Serialize;
@@ -45,7 +45,7 @@ pub(super) fn try_findings(
     totals: &Totals,
     original: &Case,
     launcher: &Launcher,
-) -> Result<Attempts, Refusal> {
+) -> Result<Attempts, CliError> {
     let board = Board::new();
     let mut attempts = Attempts::new();
     // Take the secret settings from the command line, because saved cases omit them.
@@ -61,7 +61,7 @@ pub(super) fn try_findings(
 
         let mut attempt = Attempt { runs: 0, reproduced: false };
         for _ in 0..MAX_RUNS {
-            let scratch = tempfile::tempdir().map_err(Refusal::broken)?;
+            let scratch = tempfile::tempdir().map_err(CliError::internal)?;
             let Some(outcome) = run(&case, scratch.path(), launcher)? else { break };
             // A run without a verdict says nothing about the finding.
             if outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Unknown) {
@@ -79,7 +79,7 @@ pub(super) fn try_findings(
     Ok(attempts)
 }
 
-fn run(case: &Case, out: &Path, launcher: &Launcher) -> Result<Option<Box<Outcome>>, Refusal> {
+fn run(case: &Case, out: &Path, launcher: &Launcher) -> Result<Option<Box<Outcome>>, CliError> {
     match launcher.run(Job::new(case.clone(), out.to_owned(), KeepArg::Never), &is_interrupted)? {
         Ended::Outcome(outcome) => Ok(Some(outcome)),
         _ => Ok(None),

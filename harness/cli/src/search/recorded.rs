@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use report::Outcome;
-use report::exit::Refusal;
+use report::exit::CliError;
 use runner::{Observed, RealRun};
 
 /// Reads the record of a run. Returns `None` if the run ended before it had a directory.
-pub(super) fn record_of(outcome: &Outcome) -> Result<Option<RealRun>, Refusal> {
+pub(super) fn record_of(outcome: &Outcome) -> Result<Option<RealRun>, CliError> {
     Ok(outcome.folder.as_deref().map(Observed::read).transpose()?)
 }
 

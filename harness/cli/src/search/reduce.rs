@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use engine::Reducer;
 use itertools::Itertools as _;
 use nemesis::{Schedule, Time};
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::flags::{LONGEST, seconds};
 use report::formats::TestCase;
 use report::recheck::SavedFinding;
@@ -64,20 +64,20 @@ pub(super) struct Original<'a> {
 }
 
 /// Runs `harness reduce`.
-pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Exit, Refusal> {
+pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Exit, CliError> {
     let output = &args.output;
     output.reports.check()?;
     let budget = seconds("--for", args.budget, LONGEST)?;
     if Folder::results_metadata(&args.folder).is_none() {
         let path = args.folder.display();
-        return Err(Refusal::wrong(format_args!(
+        return Err(CliError::usage(format_args!(
             "{path}: expected the directory of a run that has finished"
         )));
     }
     let recorded = Observed::read(&args.folder)?;
     if recorded.verdict == Verdict::Valid {
         let folder = args.folder.display();
-        return Err(Refusal::wrong(format_args!(
+        return Err(CliError::usage(format_args!(
             "{folder}: this run is valid, so there is nothing to reduce"
         )));
     }
@@ -110,7 +110,7 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
 }
 
 /// Returns the first finding of a run whose name contains `pattern`, and its kind.
-fn choose_target(recorded: &RealRun, pattern: Option<&str>) -> Result<(Target, Kind), Refusal> {
+fn choose_target(recorded: &RealRun, pattern: Option<&str>) -> Result<(Target, Kind), CliError> {
     let mut findings = recorded.findings.iter();
     match (findings.find(|finding| finding.matches(pattern.unwrap_or_default())), pattern) {
         (Some(finding), _) => Ok((Target::Signature(finding.signature.clone()), finding.kind)),
@@ -118,7 +118,7 @@ fn choose_target(recorded: &RealRun, pattern: Option<&str>) -> Result<(Target, K
         (None, Some(pattern)) => {
             let names = recorded.findings.iter().map(|finding| format!("`{}`", finding.signature)).join(", ");
             let names = if names.is_empty() { "none" } else { &names };
-            Err(Refusal::wrong(format_args!(
+            Err(CliError::usage(format_args!(
                 "--finding {pattern}: no finding matches; this run lists {names}"
             )))
         }
@@ -132,7 +132,7 @@ pub(super) fn reduce_run(
     report: &Path,
     launcher: &Launcher,
     budget: Duration,
-) -> Result<Reduction, Refusal> {
+) -> Result<Reduction, CliError> {
     let Original { mut case, folder: run, target, must_report } = original;
     case.generated.fail_on_crash = true;
     let recorded = Observed::read(run)?;
@@ -176,7 +176,7 @@ pub(super) fn reduce_run(
             let certain = if tries.is_certain(&outcome) { &outcome } else { &outcome_of(&recorded) };
             let mut saved = measure(name, &candidate, certain, launcher, &scratch, budget)?;
             saved.reduced = Some(reduction.has_minimal_faults && tries.is_certain(&outcome));
-            Ok::<_, Refusal>((candidate, outcome, saved))
+            Ok::<_, CliError>((candidate, outcome, saved))
         };
         smallest.map(measure).transpose()
     })?;
@@ -247,7 +247,7 @@ fn measure(
     launcher: &Launcher,
     scratch: &Path,
     budget: Duration,
-) -> Result<SavedFinding, Refusal> {
+) -> Result<SavedFinding, CliError> {
     let mut saved = match record_of(run)? {
         Some(record) => conditions::finding_of(signature, &record),
         None => SavedFinding::new(SavedEngine::Run, signature, &run.coverage),
@@ -267,7 +267,7 @@ fn find_smallest(
     budget: Duration,
     faults_left: &AtomicUsize,
     reduction: &mut Reduction,
-) -> Result<Option<(Candidate, Outcome)>, Refusal> {
+) -> Result<Option<(Candidate, Outcome)>, CliError> {
     let mut progress = |candidate: &Candidate, _| faults_left.store(candidate.steps.len(), Ordering::Relaxed);
     let first_tries = if plan.place.repeats_exactly() { FIRST_EXACT_TRIES } else { FIRST_TRIES };
     let deadline = Instant::now() + budget;
@@ -356,7 +356,7 @@ fn remove_other_tries(scratch: &Path, kept_run: &Path) {
 
 /// Returns the reducer's starting point: `case` with its requested faults replaced by the schedule that the
 /// run recorded. Also returns the plan of `case`.
-pub(super) fn first_candidate(case: &Case, recorded: &RealRun) -> Result<(Candidate, Plan), Refusal> {
+pub(super) fn first_candidate(case: &Case, recorded: &RealRun) -> Result<(Candidate, Plan), CliError> {
     let plan = resolve(case)?;
     let run = recorded.folder.clone().unwrap_or_default();
     let roles = plan.layout.roles().clone();
@@ -371,7 +371,7 @@ pub(super) fn first_candidate(case: &Case, recorded: &RealRun) -> Result<(Candid
     } else {
         let path = run.join(SCHEDULE);
         let text = history::read_text(&path);
-        let text = text.map_err(|error| Refusal::wrong(format_args!("{}: {error}", path.display())))?;
+        let text = text.map_err(|error| CliError::usage(format_args!("{}: {error}", path.display())))?;
         schedule_of_run(&text, recorded, &roles)?.steps
     };
 

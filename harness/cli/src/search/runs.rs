@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use itertools::Itertools as _;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::series::{Engine, Series};
 use report::signals::is_interrupted;
 use report::{Board, Example, Finding, Folder, Kind, Outcome, Severity, Verdict};
@@ -91,7 +91,7 @@ impl<'a> Search<'a> {
 
     /// Runs the remaining seeds of the series, until the search runs out of time or has a reason to stop
     /// early.
-    pub(super) fn fill(&self, series: &mut Series, novelty: &mut Novelty) -> Result<(), Refusal> {
+    pub(super) fn fill(&self, series: &mut Series, novelty: &mut Novelty) -> Result<(), CliError> {
         let mut has_finding = false;
         let mut errors = Vec::new();
         let has_earlier_results = series.totals().conclusive > 0;
@@ -125,7 +125,7 @@ impl<'a> Search<'a> {
 
         // A search in which no run produced a result has no verdict, so report the first error.
         match errors.first() {
-            Some(first) if novelty.runs == 0 && !has_earlier_results => Err(first.refusal()),
+            Some(first) if novelty.runs == 0 && !has_earlier_results => Err(first.to_cli_error()),
             _ => Ok(()),
         }
     }
@@ -137,7 +137,7 @@ impl<'a> Search<'a> {
         seed: u64,
         folder: &Path,
         ticket: &mut Option<Ticket<'_>>,
-    ) -> Result<(Case, Ended), Refusal> {
+    ) -> Result<(Case, Ended), CliError> {
         let must_stop = || self.must_stop();
         let run = |case: &Case| {
             let mut case = case.clone();
@@ -216,7 +216,7 @@ impl<'a> Search<'a> {
 
     /// Returns the case for a seed. Avoids unsupported workloads and node counts, and sweeps that no longer
     /// make progress.
-    fn choose_case(&self, seed: u64) -> Result<Case, Refusal> {
+    fn choose_case(&self, seed: u64) -> Result<Case, CliError> {
         let case =
             if self.skips_sweep(seed) { self.mix.case_without_sweep(seed)? } else { self.mix.case(seed)? };
         Ok(self.unsupported.avoid(case))
@@ -231,7 +231,7 @@ impl<'a> Search<'a> {
     }
 
     /// Runs a case from which the faults of known findings were removed.
-    fn repeat(&self, case: &Case, out: &Path) -> Result<Ended, Refusal> {
+    fn repeat(&self, case: &Case, out: &Path) -> Result<Ended, CliError> {
         let mut ended =
             self.launcher.run(Job::new(case.clone(), out.to_owned(), self.keep), &|| self.must_stop())?;
         match &mut ended {
@@ -245,7 +245,7 @@ impl<'a> Search<'a> {
 
     /// Returns the case that was run for a seed. A resumed search no longer has it in memory, and may have a
     /// different calibration, so it reads the generated flags from the run's directory.
-    fn case_of(&self, seed: u64, folder: Option<&Path>) -> Result<Case, Refusal> {
+    fn case_of(&self, seed: u64, folder: Option<&Path>) -> Result<Case, CliError> {
         if let Some(case) = self.cases.lock().unwrap_or_else(PoisonError::into_inner).get(&seed) {
             return Ok(case.clone());
         }
@@ -256,9 +256,9 @@ impl<'a> Search<'a> {
         Ok(case)
     }
 
-    fn abort(&self, failure: &Failure) -> Refusal {
+    fn abort(&self, failure: &Failure) -> CliError {
         self.is_over.store(true, Ordering::Relaxed);
-        failure.refusal()
+        failure.to_cli_error()
     }
 
     fn must_stop(&self) -> bool {
@@ -284,7 +284,7 @@ impl<'a> Search<'a> {
         series: &mut Series,
         budget: Duration,
         reductions: &mut Reductions,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CliError> {
         let groups = series
             .totals()
             .ordered_failures()
@@ -321,7 +321,7 @@ impl<'a> Search<'a> {
                 if is_single && let Some(after) = &mut reduction.after {
                     after.outcome.finding.iter_mut().for_each(mention_single_node);
                 }
-                Ok::<_, Refusal>(reduction)
+                Ok::<_, CliError>(reduction)
             };
 
             // If the smallest run doesn't fail again, it may have depended on lucky timing, so try other runs
@@ -354,7 +354,7 @@ impl Engine for Search<'_> {
     /// paths).
     type Run = (Ended, BTreeSet<String>);
 
-    fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, Refusal> {
+    fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, CliError> {
         // Wait until the machine has capacity for another run. The search may end in the meantime.
         let is_too_late = || self.must_stop() || Instant::now() >= self.deadline;
         let Some(ticket) = self.admission.admit(seed, &is_too_late) else {

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use engine::{Reducible, run_seeds};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::signals::is_interrupted;
 use report::{Finding, Naming, Outcome, Verdict};
 use runner::{Plan, RealRun};
@@ -121,7 +121,7 @@ impl<'a> Tries<'a> {
         cases: &[Case],
         deadline: Instant,
         visit: &mut dyn FnMut(usize, Option<Outcome>) -> ControlFlow<()>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CliError> {
         let is_decided = AtomicBool::new(false);
         let must_stop =
             || is_decided.load(Ordering::Relaxed) || is_interrupted() || Instant::now() >= deadline;
@@ -149,7 +149,7 @@ impl<'a> Tries<'a> {
         number: u64,
         case: Case,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Ended, Refusal> {
+    ) -> Result<Ended, CliError> {
         // Wait for spare CPU time, because a starved cluster rarely reproduces the original failure.
         let Some(_ticket) = self.admission.admit(number, must_stop) else { return Ok(Ended::NotStarted) };
         let job = Job::new(case, self.scratch.join(format!("try-{number}")), KeepArg::Never);
@@ -168,7 +168,7 @@ impl<'a> Tries<'a> {
         tries: u64,
         enough: usize,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Batch, Refusal> {
+    ) -> Result<Batch, CliError> {
         let is_decided = AtomicBool::new(false);
         let must_stop = || is_decided.load(Ordering::Relaxed) || must_stop();
         let is_original = self.deadline.get().is_none();
@@ -187,7 +187,9 @@ impl<'a> Tries<'a> {
                     Ok(())
                 }
                 // Abort, because the failed run may have left a fault active on the external cluster.
-                Ok(Ended::Failure(failure)) if self.plan.layout.has_running_nodes() => Err(failure.refusal()),
+                Ok(Ended::Failure(failure)) if self.plan.layout.has_running_nodes() => {
+                    Err(failure.to_cli_error())
+                }
                 Ok(Ended::Failure(failure)) => {
                     errors.push(failure);
                     Ok(())
@@ -209,7 +211,7 @@ impl<'a> Tries<'a> {
         // If every run of the original case ended in an error, abort the reduction. The same errors in a
         // smaller candidate only cause that candidate to be rejected.
         if is_original && errors.len() as u64 == tries {
-            return Err(errors[0].refusal());
+            return Err(errors[0].to_cli_error());
         }
         // Put the runs with exactly the target finding first, because the first run is used for the bug
         // report.
@@ -287,9 +289,9 @@ fn needs_more_runs(failed: usize, remaining: u64, enough: usize, is_original: bo
 impl Reducible for Tries<'_> {
     type Case = Candidate;
     type Run = Batch;
-    type Error = Refusal;
+    type Error = CliError;
 
-    fn run(&self, candidate: &Candidate) -> Result<Batch, Refusal> {
+    fn run(&self, candidate: &Candidate) -> Result<Batch, CliError> {
         let tries = if self.plan.place.repeats_exactly() { 1 } else { TRIES };
         let is_original = self.deadline.get().is_none();
         let enough = if is_original { NEEDED_FAILURES } else { self.needed.load(Ordering::Relaxed) };

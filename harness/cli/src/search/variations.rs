@@ -15,7 +15,7 @@ use std::time::Duration;
 use nemesis::{Schedule, Step};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::recheck::{Control, SavedFinding, Variations};
 use report::{Board, Finding, Kind, Outcome};
 use runner::{Observed, Password, Plan, RealRun};
@@ -80,7 +80,7 @@ impl RunVariations {
         finding: SavedFinding,
         launcher: Launcher,
         first: u64,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, CliError> {
         case.generated.fail_on_crash = true;
         let plan = resolve(&case)?;
         let schedule = case.schedule.as_deref().map(|text| parse_schedule(text, None, plan.layout.roles()));
@@ -111,7 +111,7 @@ impl RunVariations {
         located: &Located,
         args: &RecheckArgs,
         password: Option<&Password>,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, CliError> {
         let changes = &args.changes;
         let saved = Case::read(&located.directory)?;
         let mut case = saved.clone();
@@ -158,7 +158,7 @@ impl RunVariations {
         Ok(variations)
     }
 
-    fn lengthened(&self) -> Result<Option<(Box<RunVariations>, Duration)>, Refusal> {
+    fn lengthened(&self) -> Result<Option<(Box<RunVariations>, Duration)>, CliError> {
         let Some(long) = self.schedule.clone().and_then(LongFaults::new) else { return Ok(None) };
         let mut case = self.case.clone();
         case.schedule = Some(long.schedule.to_toml_by_role(self.plan.layout.roles()));
@@ -225,7 +225,7 @@ impl RunVariations {
     }
 
     /// Returns a message if a request fault of the case was never injected, because its request didn't occur.
-    fn missed_request(&self, case: &Case, outcome: &Outcome) -> Result<Option<String>, Refusal> {
+    fn missed_request(&self, case: &Case, outcome: &Outcome) -> Result<Option<String>, CliError> {
         let (Some(text), Some(run)) = (&case.schedule, record_of(outcome)?) else { return Ok(None) };
         let roles = self.plan.layout.roles();
         let mut steps = parse_schedule(text, None, roles)?.steps;
@@ -253,7 +253,7 @@ impl RunVariations {
         number: u64,
         out: &Path,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, Refusal> {
+    ) -> Result<Option<Outcome>, CliError> {
         let job = Job::new(case.clone(), out.to_owned(), KeepArg::Never);
         match self.launcher.run(Job { repeats_failures: false, ..job }, must_stop)? {
             Ended::Outcome(mut outcome) => {
@@ -267,11 +267,11 @@ impl RunVariations {
                 Ok(Some(*outcome))
             }
             // Abort, because the failed run may have left a fault active on the external cluster.
-            Ended::Failure(failure) if self.plan.layout.has_running_nodes() => Err(failure.refusal()),
+            Ended::Failure(failure) if self.plan.layout.has_running_nodes() => Err(failure.to_cli_error()),
             // Abort on a usage error in the first run, such as a missing program. A system that fails to
             // start is handled below, because the user's change may have caused that.
             Ended::Failure(failure) if number == 0 && failure.is_users && !failure.is_of_system => {
-                Err(failure.refusal())
+                Err(failure.to_cli_error())
             }
             Ended::Failure(failure) => {
                 let is_explained = failure.is_users || failure.is_rejected_setting;
@@ -294,7 +294,7 @@ pub(super) fn allow_missed_steps(outcome: &mut Outcome) {
 }
 
 /// Returns the record of a run in which the system worked, whether or not its faults were injected.
-fn passing_record(outcome: &Outcome) -> Result<Option<RealRun>, Refusal> {
+fn passing_record(outcome: &Outcome) -> Result<Option<RealRun>, CliError> {
     if outcome.findings().all(|doubt| doubt.signature == FAULT_NOT_TESTED) {
         record_of(outcome)
     } else {
@@ -304,7 +304,7 @@ fn passing_record(outcome: &Outcome) -> Result<Option<RealRun>, Refusal> {
 
 /// Makes a passing run inconclusive unless it had the finding's [conditions]: the same kinds of fault on the
 /// same roles.
-fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(), Refusal> {
+fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(), CliError> {
     let Some(run) = record_of(outcome)? else { return Ok(()) };
     count_harmless_faults(outcome, &run);
     if outcome.finding.is_some() {
@@ -353,7 +353,7 @@ impl Variations for RunVariations {
         number: u64,
         out: &Path,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, Refusal> {
+    ) -> Result<Option<Outcome>, CliError> {
         let Some(_ticket) = self.admission.admit(number, must_stop) else { return Ok(None) };
         let case = self.variation(number);
         let Some(mut outcome) = self.launch(&case, number, out, must_stop)? else { return Ok(None) };
@@ -400,7 +400,7 @@ impl Variations for RunVariations {
         rollback::controls(self)
     }
 
-    fn data_roles(&self, scratch: &Path) -> Result<BTreeSet<String>, Refusal> {
+    fn data_roles(&self, scratch: &Path) -> Result<BTreeSet<String>, CliError> {
         rollback::data_roles(self, scratch)
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use history::text::count;
 use nemesis::{Kind, LinkConditions, Schedule};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::flags::{of, writable_folder};
 use report::series::seeds;
 use report::words::quote;
@@ -48,7 +48,7 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    pub(super) fn from(args: &SimArgs) -> Result<Arguments, Refusal> {
+    pub(super) fn from(args: &SimArgs) -> Result<Arguments, CliError> {
         let common = &args.common;
         let system = system(common)?;
         let workload = workload(common)?;
@@ -56,12 +56,12 @@ impl Arguments {
         let schedule = common.schedule()?;
         let conditions = || schedule.iter().flat_map(Schedule::link_conditions);
         if let Some(name) = conditions().find_map(LinkConditions::needs_connections) {
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "--schedule: `{name}` applies only to the TCP connections of real processes; use harness run"
             )));
         }
         if schedule.as_ref().is_some_and(Schedule::names_clients) {
-            return Err(Refusal::wrong(
+            return Err(CliError::usage(
                 "--schedule: faults on the links of `clients` need real processes; use harness run",
             ));
         }
@@ -78,7 +78,7 @@ impl Arguments {
         let seed_count = seeds.end - seeds.start;
         if args.trace && seed_count > 1 {
             let first = seeds.start;
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "--trace needs a single seed, but {seed_count} were given; use, for example, --seeds {first}"
             )));
         }
@@ -92,21 +92,21 @@ impl Arguments {
             time_limit: common.time_limit(schedule.as_ref(), MAX_TIME_LIMIT)?,
             kinds: kinds.clone(),
             schedule,
-            bugs: system.bugs(&names).map_err(|why| Refusal::wrong(format_args!("--bug: {why}")))?,
+            bugs: system.bugs(&names).map_err(|why| CliError::usage(format_args!("--bug: {why}")))?,
             ..Plan::default()
         };
         check_op_count(&plan)?;
         if !system.supports(workload) {
             let name = system.name();
             let known = itertools::join(system.workloads(), ", ");
-            return Err(Refusal::wrong(format_args!(
+            return Err(CliError::usage(format_args!(
                 "--workload {workload}: {name} can be simulated with {known}"
             )));
         }
         for option in &args.options {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
             plan.set_option(name, value)
-                .map_err(|why| Refusal::wrong(format_args!("--set {}: {why}", option.escape_debug())))?;
+                .map_err(|why| CliError::usage(format_args!("--set {}: {why}", option.escape_debug())))?;
         }
         writable_folder("--out", &args.destination.out)?;
         Ok(Arguments {
@@ -126,13 +126,13 @@ impl Arguments {
 
     /// Returns the arguments for rerunning a saved finding with other seeds. Rejects out-of-range values,
     /// because `plan` comes from a file.
-    pub(super) fn for_variations(plan: Plan, schedule: Option<PathBuf>) -> Result<Arguments, Refusal> {
+    pub(super) fn for_variations(plan: Plan, schedule: Option<PathBuf>) -> Result<Arguments, CliError> {
         let is_in_range = (1..=MAX_NODES).contains(&plan.nodes)
             && (1..=MAX_CLIENTS).contains(&plan.concurrency)
             && plan.time_limit <= MAX_TIME_LIMIT
             && plan.rate >= 0.0;
         if !is_in_range {
-            return Err(Refusal::wrong("its nodes, clients, rate or time limit are out of range"));
+            return Err(CliError::usage("its nodes, clients, rate or time limit are out of range"));
         }
         check_op_count(&plan)?;
         Ok(Arguments {
@@ -201,15 +201,15 @@ impl Arguments {
 }
 
 /// Returns the system from `--system`, or an error if it can't be simulated.
-fn system(common: &Common) -> Result<System, Refusal> {
+fn system(common: &Common) -> Result<System, CliError> {
     System::named(common.system()).ok_or_else(|| {
         let known = System::ALL.map(System::name).join(", ");
-        Refusal::wrong(format_args!("--system {}: only {known} can be simulated", common.system()))
+        CliError::usage(format_args!("--system {}: only {known} can be simulated", common.system()))
     })
 }
 
 /// Returns the workload from `--workload`, under the name that the simulator knows it by.
-fn workload(common: &Common) -> Result<&'static Entry, Refusal> {
+fn workload(common: &Common) -> Result<&'static Entry, CliError> {
     let workload = common.registered_workload()?;
     // Map `lease` to `lock`, which is the simulator's name for its lease workload.
     Ok(if workload.name() == "lease" { registry::get("lock") } else { workload })
@@ -231,7 +231,7 @@ pub(super) fn possible_faults(system: System, nodes: u16) -> Vec<Kind> {
 }
 
 /// Rejects a rate that would exceed the op limit. A run without a rate stops when it reaches that limit.
-fn check_op_count(plan: &Plan) -> Result<(), Refusal> {
+fn check_op_count(plan: &Plan) -> Result<(), CliError> {
     let rate = plan.rate;
     let seconds = plan.time_limit.as_secs_f64();
     #[expect(clippy::cast_precision_loss, reason = "the limit is far below 2^53")]
@@ -239,7 +239,7 @@ fn check_op_count(plan: &Plan) -> Result<(), Refusal> {
     if rate * seconds <= max {
         return Ok(());
     }
-    Err(Refusal::wrong(format_args!(
+    Err(CliError::usage(format_args!(
         "--rate {rate:?} for {seconds} s: a run is limited to {max} ops, because its history is kept in \
          memory"
     )))

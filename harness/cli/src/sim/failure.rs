@@ -4,7 +4,7 @@ use std::path::Path;
 
 use history::text::count;
 use nemesis::{Schedule, Step};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::render::{Lines, abridged};
 use report::signals::stop_on_signal;
 use report::words::{program, quote};
@@ -47,7 +47,7 @@ pub(super) fn investigate(
     seed: u64,
     result: &RunResult,
     selected: &sim::Failure,
-) -> Result<Failure, Refusal> {
+) -> Result<Failure, CliError> {
     let outcome = &selected.outcome;
     let kind = outcome.kind();
     let reason = format!("seed {seed} failed ({kind}): {outcome}");
@@ -76,7 +76,7 @@ pub(super) fn investigate(
     save_finding(arguments, seed, &selected.signature(), &coverage, &folder)?;
     board.end();
     let synopsis =
-        synopsis(shown, shrunk.as_ref().map(|shrunk| &shrunk.file.settings)).map_err(Refusal::broken)?;
+        synopsis(shown, shrunk.as_ref().map(|shrunk| &shrunk.file.settings)).map_err(CliError::internal)?;
     let steps = shrunk.as_ref().map_or_default(|shrunk| describe::steps(&shrunk.file, &shown.result));
     let mut record = record::of_failure(arguments, seed, result, selected);
     record.reason = Some(reason.clone());
@@ -97,7 +97,7 @@ pub(super) fn investigate(
         trace_file: if shrunk.is_some() { SMALL_TRACE_FILE } else { TRACE_FILE },
         repeat: if shrunk.is_some() { &replay } else { repeat },
     };
-    folder.write(Folder::PAGE, page(shown, &context).map_err(Refusal::broken)?)?;
+    folder.write(Folder::PAGE, page(shown, &context).map_err(CliError::internal)?)?;
 
     let mut details = Lines::default();
     details.add(&reason);
@@ -134,7 +134,7 @@ fn shrink(
     failure: &sim::Failure,
     folder: &Folder,
     board: &Board,
-) -> Result<Result<Shrunk, NotShrunk>, Refusal> {
+) -> Result<Result<Shrunk, NotShrunk>, CliError> {
     let mut progress = |ops: usize, faults, _| {
         board.state(|| {
             format!("reducing ({} left); press Ctrl-C to stop and keep the finding", size(ops as u64, faults))
@@ -147,7 +147,7 @@ fn shrink(
 
 /// Saves a reduced run as a Raft test script, if possible. Returns a message with the command to run it, or
 /// the reason why there is no script.
-fn export_script(shrunk: &Shrunk, folder: &Folder) -> Result<String, Refusal> {
+fn export_script(shrunk: &Shrunk, folder: &Folder) -> Result<String, CliError> {
     let script = match shrunk.script(stop_on_signal()) {
         Ok(script) => script,
         Err(why) => return Ok(format!("no script: {why}\n")),
@@ -222,13 +222,13 @@ impl Failure {
     }
 
     /// Saves this failure's results without the statistics of the other seeds.
-    pub(super) fn save_alone(&self, arguments: &Arguments) -> Result<(), Refusal> {
+    pub(super) fn save_alone(&self, arguments: &Arguments) -> Result<(), CliError> {
         self.save(&mut json!({ "workload": arguments.plan.workload.name(), "verdict": self.record.verdict }))
     }
 
     /// Adds this failure to `summary`, the JSON results for all seeds, and saves the JSON in the failure's
     /// directory.
-    pub(super) fn save(&self, summary: &mut Value) -> Result<(), Refusal> {
+    pub(super) fn save(&self, summary: &mut Value) -> Result<(), CliError> {
         summary["bad"] = self.object.clone();
         summary["reason"] = json!(self.record.reason);
         self.record.add_to_summary(summary);
@@ -258,7 +258,7 @@ fn save(arguments: &Arguments, out: &Path, seed: u64, recorded: &RecordedRun) ->
 }
 
 /// Saves the reduced run beside the original one.
-fn save_shrunk(folder: &Folder, shrunk: &Shrunk) -> Result<(), Refusal> {
+fn save_shrunk(folder: &Folder, shrunk: &Shrunk) -> Result<(), CliError> {
     folder.write(SMALL_TRACE_FILE, shrunk.recorded.result.trace.as_deref().unwrap_or_default())?;
     folder.write(SMALL_SCHEDULE_FILE, for_simulator(&shrunk.file.schedule.join("\n")) + "\n")?;
     folder.write(REPLAY_FILE, shrunk.file.to_json())?;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use history::text::count;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::render::{self, Lines};
 use report::signals::stop_on_signal;
@@ -25,21 +25,22 @@ pub(super) fn replay(
     trace: bool,
     output: &Output,
     cases: &mut Vec<TestCase>,
-) -> Result<Exit, Refusal> {
+) -> Result<Exit, CliError> {
     let name = path.display().to_string();
-    let wrong = |why: &ReplayError| {
+    let usage_error = |why: &ReplayError| {
         // Explain what a replay file is only after a JSON error. Other errors mean that the user passed the
         // right kind of file.
         let hint = match why {
             ReplayError::Json(_) => "; a replay file is the replay.json in the directory of a failed run",
             _ => "",
         };
-        Refusal::wrong(format_args!("--replay {name}: {why}{hint}"))
+        CliError::usage(format_args!("--replay {name}: {why}{hint}"))
     };
-    let text =
-        fs::read_to_string(path).map_err(|error| Refusal::wrong(format_args!("--replay {name}: {error}")))?;
-    let file = ReplayFile::parse(&text).map_err(|error| wrong(&error))?;
-    let checked = file.check(RunOptions::traced().until(stop_on_signal())).map_err(|error| wrong(&error))?;
+    let text = fs::read_to_string(path)
+        .map_err(|error| CliError::usage(format_args!("--replay {name}: {error}")))?;
+    let file = ReplayFile::parse(&text).map_err(|error| usage_error(&error))?;
+    let checked =
+        file.check(RunOptions::traced().until(stop_on_signal())).map_err(|error| usage_error(&error))?;
     let result = &checked.result;
     if trace {
         print_trace(result.trace.as_deref());
@@ -88,9 +89,11 @@ pub(super) fn replay(
             Some(_) => {
                 // Run again to record the history, which `check` doesn't keep. Ignore Ctrl-C here, so that
                 // the rerun reaches the same failure.
-                let recorded = file.run(RunOptions::traced()).map_err(|error| wrong(&error))?;
-                summary
-                    .finding(verdict, &synopsis(&recorded, Some(&file.settings)).map_err(Refusal::broken)?);
+                let recorded = file.run(RunOptions::traced()).map_err(|error| usage_error(&error))?;
+                summary.finding(
+                    verdict,
+                    &synopsis(&recorded, Some(&file.settings)).map_err(CliError::internal)?,
+                );
             }
         }
         // Warn if the replay of a saved failure now passes. A saved failure has a schedule file next to it,

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::series::{Definition, Engine};
 use report::signals::stop_on_signal;
 use report::{Coverage, ENOUGH_RUNS_FOR_NAMED_KINDS, Example, Fact, Outcome, Rule};
@@ -34,7 +34,7 @@ pub(super) fn definition(arguments: &Arguments) -> Definition {
 impl Engine for Arguments {
     type Run = CheckedRun;
 
-    fn run(&self, seed: u64, _: &Path) -> Result<CheckedRun, Refusal> {
+    fn run(&self, seed: u64, _: &Path) -> Result<CheckedRun, CliError> {
         Ok(self.plan.check(seed, stop_on_signal()))
     }
 
@@ -59,7 +59,7 @@ impl Engine for Arguments {
         Some(outcome)
     }
 
-    fn reduce(&self, signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
+    fn reduce(&self, signature: &str, example: &mut Example, out: &Path) -> Result<(), CliError> {
         let run = self.run(example.seed, out)?;
         // The failure is missing if the rerun was interrupted, so there is nothing to reduce.
         let Some(selected) = run.failures.iter().find(|failure| failure.signature() == signature) else {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nemesis::{FaultList, Kind, Schedule};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::flags::of;
 use report::recheck::{FIRST_LONG_RUN, SavedFinding, Variations};
 use report::series::Engine as _;
@@ -77,11 +77,13 @@ pub(crate) fn variations(
     directory: &Path,
     saved: &SavedFinding,
     changes: &Changes,
-) -> Result<Box<dyn Variations>, Refusal> {
+) -> Result<Box<dyn Variations>, CliError> {
     let path = directory.join(REPLAY_FILE);
-    let wrong = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", path.display()));
+    let usage_error =
+        |why: &dyn std::fmt::Display| CliError::usage(format_args!("{}: {why}", path.display()));
     let read = || {
-        ReplayFile::parse(&history::read_text(&path).map_err(|why| wrong(&why))?).map_err(|why| wrong(&why))
+        ReplayFile::parse(&history::read_text(&path).map_err(|why| usage_error(&why))?)
+            .map_err(|why| usage_error(&why))
     };
     let (mut sweep, replay) = match saved.setup::<Sweep>()? {
         Some(sweep) => (sweep, path.exists().then(read).transpose()?),
@@ -127,7 +129,7 @@ pub(super) fn save_finding(
     signature: &str,
     run: &report::Coverage,
     folder: &Folder,
-) -> Result<(), Refusal> {
+) -> Result<(), CliError> {
     let mut saved = SavedFinding::new(SavedEngine::Sim, signature, run);
     saved.set_setup(&Sweep::from_plan(&arguments.plan, seed))?;
     if arguments.measures {
@@ -181,23 +183,24 @@ impl Sweep {
 
     /// Converts the saved flags to validated arguments. `schedule_file` is the schedule's path, if any, and
     /// is printed in the repeat command.
-    fn arguments(&self, schedule_file: Option<PathBuf>) -> Result<Arguments, Refusal> {
-        let wrong =
-            |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", SavedFinding::FILE));
-        let system = System::named(&self.system).ok_or_else(|| wrong(&"this system can't be simulated"))?;
+    fn arguments(&self, schedule_file: Option<PathBuf>) -> Result<Arguments, CliError> {
+        let usage_error =
+            |why: &dyn std::fmt::Display| CliError::usage(format_args!("{}: {why}", SavedFinding::FILE));
+        let system =
+            System::named(&self.system).ok_or_else(|| usage_error(&"this system can't be simulated"))?;
         let schedule =
             self.schedule.as_ref().map(|text| Schedule::parse_simulated(text, &nemesis::cluster(self.nodes)));
-        let schedule = schedule.transpose().map_err(|why| wrong(&why))?;
+        let schedule = schedule.transpose().map_err(|why| usage_error(&why))?;
         let available: Vec<Kind> = Kind::GENERIC.into_iter().filter(|kind| kind.is_simulated()).collect();
         let Ok(list) = self.faults.parse::<FaultList>();
         let kinds = match &schedule {
             Some(schedule) => schedule.kinds(),
-            None => list.kinds(&available).map_err(|why| wrong(&why))?,
+            None => list.kinds(&available).map_err(|why| usage_error(&why))?,
         };
         let Sweep { nodes, concurrency, rate, time_limit, .. } = *self;
-        let bugs = system.bugs(&self.bugs).map_err(|why| wrong(&why))?;
+        let bugs = system.bugs(&self.bugs).map_err(|why| usage_error(&why))?;
         let workload = registry::find(&self.workload).filter(|workload| system.supports(workload));
-        let workload = workload.ok_or_else(|| wrong(&"unknown workload"))?;
+        let workload = workload.ok_or_else(|| usage_error(&"unknown workload"))?;
         let mut plan = Plan {
             system,
             workload,
@@ -213,13 +216,13 @@ impl Sweep {
         for (name, value) in &self.options {
             plan.set_option(name, value).map_err(of("--set"))?;
         }
-        Arguments::for_variations(plan, schedule_file).map_err(|why| wrong(&why.why()))
+        Arguments::for_variations(plan, schedule_file).map_err(|why| usage_error(&why.why()))
     }
 }
 
 impl Simulations {
     /// Returns variations that differ only in their seed.
-    fn new(sweep: &Sweep, saved: &SavedFinding) -> Result<Simulations, Refusal> {
+    fn new(sweep: &Sweep, saved: &SavedFinding) -> Result<Simulations, CliError> {
         Ok(Simulations {
             name: saved.name.clone(),
             seed: sweep.seed,
@@ -253,12 +256,12 @@ impl Variations for Simulations {
         number: u64,
         out: &Path,
         _: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, Refusal> {
+    ) -> Result<Option<Outcome>, CliError> {
         let (arguments, seed) = self.variation(number);
         let (0, Some((file, path))) = (number, &self.replay) else {
             return Ok(arguments.outcome(seed, &arguments.run(seed, out)?));
         };
-        let run = file.check(RunOptions::default().until(stop_on_signal())).map_err(Refusal::wrong)?;
+        let run = file.check(RunOptions::default().until(stop_on_signal())).map_err(CliError::usage)?;
         let mut outcome = arguments.outcome(file.seed, &run);
         if let Some(outcome) = &mut outcome {
             outcome.repeat = replay_command(path);
@@ -266,7 +269,7 @@ impl Variations for Simulations {
         Ok(outcome)
     }
 
-    fn save(&self, number: u64, out: &Path, outcome: &mut Outcome) -> Result<(), Refusal> {
+    fn save(&self, number: u64, out: &Path, outcome: &mut Outcome) -> Result<(), CliError> {
         // Variation 0 replays the saved run, so there is nothing new to save.
         if number == 0 && self.replay.is_some() {
             return Ok(());

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use checker::{Leadership, Names};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::{RecordError, RunRecord, SavedEngine, Verdict};
 use runner::folder::RunSetup;
 use runner::{Observed, RealRun};
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use workload::{Isolation, registry};
 
 use super::stored::{self, SimulatedFailure};
-use super::{Model, refuse};
+use super::{Model, file_error};
 
 /// The history of a reduced simulated run, stored next to the original history.
 pub(super) const SMALL: &str = "small-history.jsonl";
@@ -85,12 +85,12 @@ impl OriginalRun {
 ///
 /// If `run.json` exists but `results.json` doesn't, the run was interrupted. This is only reported if the
 /// user passed the directory, because a history file may have been copied there from elsewhere.
-pub(super) fn read_run(history: &Path, names_folder: bool) -> Result<Option<OriginalRun>, Refusal> {
+pub(super) fn read_run(history: &Path, names_folder: bool) -> Result<Option<OriginalRun>, CliError> {
     let folder = history.with_file_name("");
     let setup = match RunSetup::read(&folder) {
         Ok(setup) => Some(setup),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => return Err(refuse(&folder.join(RunSetup::FILE), error)),
+        Err(error) => return Err(file_error(&folder.join(RunSetup::FILE), error)),
     };
     let empty = |verdict| RunRecord::new(SavedEngine::Run, 0, verdict);
     let stored = match RunRecord::read(&folder) {

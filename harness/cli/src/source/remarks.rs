@@ -5,9 +5,9 @@ use std::io::BufRead;
 use std::path::Path;
 
 use history::{Answered, Attempt, FINAL_READ, Operation, Plain, Reader, TimeUnit, printable};
-use report::exit::Refusal;
+use report::exit::CliError;
 
-use super::refuse;
+use super::file_error;
 
 /// The maximum number of unknown fields to list.
 const MAX_LISTED_FIELDS: usize = 8;
@@ -51,7 +51,7 @@ impl Remarks {
         &mut self,
         path: &Path,
         reader: &Reader<R, O>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CliError> {
         self.notes.extend(remarks(path, reader)?);
         self.is_truncated |= reader.torn().is_some();
         self.is_unended |= reader.unended();
@@ -72,9 +72,9 @@ impl Remarks {
 pub(crate) fn remarks<R: BufRead, O: Operation>(
     path: &Path,
     reader: &Reader<R, O>,
-) -> Result<Vec<String>, Refusal> {
+) -> Result<Vec<String>, CliError> {
     if let Some(mixed) = reader.mixed_keys() {
-        return Err(refuse(
+        return Err(file_error(
             path,
             format_args!(
                 "line {} has a key and line {} has none: give every op a key, or none (in EDN, `:key nil` says that a \

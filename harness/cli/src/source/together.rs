@@ -5,9 +5,9 @@ use std::io::Cursor;
 use std::path::PathBuf;
 
 use history::{Kind, Line, Plain, Process, TimeUnit, Writer, printable};
-use report::exit::Refusal;
+use report::exit::CliError;
 
-use super::{FormatArg, Remarks, SemanticsArg, Source, refuse, unreadable};
+use super::{FormatArg, Remarks, SemanticsArg, Source, file_error, unreadable};
 
 /// A client, identified by its file index and process number.
 type Client = (usize, Process);
@@ -44,7 +44,7 @@ impl Source {
         format: FormatArg,
         semantics: SemanticsArg,
         unit: Option<TimeUnit>,
-    ) -> Result<Source, Refusal> {
+    ) -> Result<Source, CliError> {
         let (mut lines, mut entries) = (Vec::new(), Vec::new());
         let mut remarks = Remarks::default();
         let mut guessed: Option<(_, &PathBuf)> = None;
@@ -74,7 +74,7 @@ impl Source {
                          with --time-unit",
                         other.display()
                     );
-                    return Err(refuse(path, why));
+                    return Err(file_error(path, why));
                 }
             }
         }
@@ -86,7 +86,7 @@ impl Source {
             if let (Line::Client(seen), Some(client)) = (&mut line, entries[number].client) {
                 seen.process = names[&client];
             }
-            writer.copy(line, extras).map_err(|error| refuse(&joined, error))?;
+            writer.copy(line, extras).map_err(|error| file_error(&joined, error))?;
         }
         let from = Box::new(Cursor::new(writer.into_inner()));
         let source = Source::from_lines(from, joined, FormatArg::Jsonl, semantics, None)?;

@@ -1,9 +1,9 @@
 //! Reads transaction histories that have no real-time order. These files can't be streamed line by line.
 
 use history::{History, Txn, TxnRead, Untimed};
-use report::exit::Refusal;
+use report::exit::CliError;
 
-use super::{Remarks, Source, refuse, unreadable};
+use super::{Remarks, Source, file_error, unreadable};
 
 /// The name of the text format that has one line per transaction step.
 const STEPS: &str = "polysi-text";
@@ -30,24 +30,26 @@ impl Source {
     }
 
     /// Rejects a file that has no real-time order. `purpose` completes the error message.
-    pub(crate) fn require_real_time(&self, purpose: &str) -> Result<(), Refusal> {
+    pub(crate) fn require_real_time(&self, purpose: &str) -> Result<(), CliError> {
         if !self.is_untimed() {
             return Ok(());
         }
         let why =
             format_args!("has transactions, but does not say when each began, so it cannot be {purpose}");
-        Err(refuse(&self.path, why))
+        Err(file_error(&self.path, why))
     }
 
     /// Reads the whole history, treating all transactions as concurrent. Returns the history, its number of
     /// lines, and remarks for the user.
-    pub(crate) fn read_untimed(self) -> Result<(History<Txn, TxnRead>, u64, Remarks), Refusal> {
+    pub(crate) fn read_untimed(self) -> Result<(History<Txn, TxnRead>, u64, Remarks), CliError> {
         let path = self.path.clone();
         let format = self.format;
         let mut remarks = Remarks::default();
         let has_steps = self.opening.untimed() == Some(Untimed::Steps);
         let history = if has_steps {
-            self.opening.read_steps().map_err(|error| refuse(&path, format_args!("as {STEPS}: {error}")))?
+            self.opening
+                .read_steps()
+                .map_err(|error| file_error(&path, format_args!("as {STEPS}: {error}")))?
         } else {
             let mut reader = self.reader::<Txn>().ahead();
             let history = reader.read_completions().map_err(|error| unreadable(&path, format, &error))?;

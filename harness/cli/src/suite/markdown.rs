@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use history::text::count;
 use raft::Bug;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::signals::stop_on_signal;
 
 use super::results::{Reduction, Results, Search};
@@ -44,22 +44,23 @@ pub(super) struct Page {
 
 impl Page {
     /// Opens a Markdown file, which must contain the `BEGIN` and `END` markers and be inside the repository.
-    pub(super) fn open(path: &Path) -> Result<Page, Refusal> {
+    pub(super) fn open(path: &Path) -> Result<Page, CliError> {
         let page = Page { path: path.to_owned(), stop: stop_on_signal() };
         page.parts()?;
         page.scripts()?;
         Ok(page)
     }
 
-    fn wrong(&self, why: impl std::fmt::Display) -> Refusal {
-        Refusal::wrong(format_args!("--table {}: {why}", self.path.display()))
+    fn usage_error(&self, why: impl std::fmt::Display) -> CliError {
+        CliError::usage(format_args!("--table {}: {why}", self.path.display()))
     }
 
     /// The text before and after the table.
-    fn parts(&self) -> Result<(String, String), Refusal> {
-        let text = fs::read_to_string(&self.path).map_err(|error| self.wrong(error))?;
+    fn parts(&self) -> Result<(String, String), CliError> {
+        let text = fs::read_to_string(&self.path).map_err(|error| self.usage_error(error))?;
         let parts = text.split_once(BEGIN).and_then(|(before, rest)| Some((before, rest.split_once(END)?.1)));
-        let (before, behind) = parts.ok_or_else(|| self.wrong("the page has no markers for the table"))?;
+        let (before, behind) =
+            parts.ok_or_else(|| self.usage_error("the page has no markers for the table"))?;
         Ok((before.to_owned(), behind.to_owned()))
     }
 
@@ -69,7 +70,7 @@ impl Page {
 
     /// Merges a search method's results into its JSON file. Bugs that weren't searched for keep their saved
     /// results.
-    pub(super) fn save(&self, method: Method, mut results: Results) -> Result<(), Refusal> {
+    pub(super) fn save(&self, method: Method, mut results: Results) -> Result<(), CliError> {
         if self.stop.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -80,12 +81,12 @@ impl Page {
                 results.control = saved.control;
             }
         }
-        let text = serde_json::to_string_pretty(&results).map_err(Refusal::broken)? + "\n";
-        fs::create_dir_all(self.path.with_extension("")).map_err(|error| self.wrong(error))?;
-        fs::write(self.results_file(method), text).map_err(|error| self.wrong(error))
+        let text = serde_json::to_string_pretty(&results).map_err(CliError::internal)? + "\n";
+        fs::create_dir_all(self.path.with_extension("")).map_err(|error| self.usage_error(error))?;
+        fs::write(self.results_file(method), text).map_err(|error| self.usage_error(error))
     }
 
-    fn read(&self, method: Method) -> Result<Option<Results>, Refusal> {
+    fn read(&self, method: Method) -> Result<Option<Results>, CliError> {
         let path = self.results_file(method);
         match self.read_file(&path, |text| serde_json::from_str(text))? {
             Some(results) => Ok(Some(results)),
@@ -98,31 +99,31 @@ impl Page {
         &self,
         path: &Path,
         parse: fn(&str) -> serde_json::Result<Results>,
-    ) -> Result<Option<Results>, Refusal> {
+    ) -> Result<Option<Results>, CliError> {
         match fs::read_to_string(path) {
             Ok(text) => {
-                let wrong = |error| self.wrong(format_args!("{}: {error}", path.display()));
+                let wrong = |error| self.usage_error(format_args!("{}: {error}", path.display()));
                 parse(&text).map(Some).map_err(wrong)
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(self.wrong(error)),
+            Err(error) => Err(self.usage_error(error)),
         }
     }
 
     /// Returns the scripts directory relative to the page, which can be anywhere in the repository.
-    fn scripts_directory(&self) -> Result<String, Refusal> {
-        let page = self.path.canonicalize().map_err(|error| self.wrong(error))?;
+    fn scripts_directory(&self) -> Result<String, CliError> {
+        let page = self.path.canonicalize().map_err(|error| self.usage_error(error))?;
         let depth = page.ancestors().skip(1).position(|directory| directory.join(SCRIPTS).is_dir());
         let depth =
-            depth.ok_or_else(|| self.wrong(format_args!("no parent directory contains {SCRIPTS}")))?;
+            depth.ok_or_else(|| self.usage_error(format_args!("no parent directory contains {SCRIPTS}")))?;
         Ok("../".repeat(depth) + SCRIPTS)
     }
 
     /// Returns, for each bug, the names of the Raft test scripts that enable it.
-    fn scripts(&self) -> Result<BTreeMap<Bug, Vec<String>>, Refusal> {
-        let page = self.path.canonicalize().map_err(|error| self.wrong(error))?;
+    fn scripts(&self) -> Result<BTreeMap<Bug, Vec<String>>, CliError> {
+        let page = self.path.canonicalize().map_err(|error| self.usage_error(error))?;
         let directory = page.with_file_name(self.scripts_directory()?);
-        let wrong = |error| self.wrong(format_args!("{}: {error}", directory.display()));
+        let wrong = |error| self.usage_error(format_args!("{}: {error}", directory.display()));
         let mut scripts_of: BTreeMap<Bug, Vec<String>> = BTreeMap::new();
         for entry in fs::read_dir(&directory).map_err(wrong)? {
             let path = entry.map_err(wrong)?.path();
@@ -141,16 +142,16 @@ impl Page {
     }
 
     /// Updates the table in the page.
-    pub(super) fn write(&self) -> Result<(), Refusal> {
+    pub(super) fn write(&self) -> Result<(), CliError> {
         if self.stop.load(Ordering::Relaxed) {
             return Ok(());
         }
         let (before, behind) = self.parts()?;
         let text = format!("{before}{BEGIN}{}{END}{behind}", self.table()?);
-        fs::write(&self.path, text).map_err(|error| self.wrong(error))
+        fs::write(&self.path, text).map_err(|error| self.usage_error(error))
     }
 
-    fn table(&self) -> Result<String, Refusal> {
+    fn table(&self) -> Result<String, CliError> {
         let scripts = self.scripts()?;
         let directory = self.scripts_directory()?;
         let mut columns = Vec::new();

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use raft::Bug;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::flags::{in_seconds, seconds, writable_folder};
 use report::formats::TestCase;
 use report::words::{program, quote};
@@ -144,14 +144,14 @@ impl Method {
 const MAX_BUDGET: Duration = Duration::from_hours(30 * 365 * 24);
 
 /// Runs the suite, and prints the results.
-pub(crate) fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
+pub(crate) fn suite(args: &SuiteArgs) -> Result<Exit, CliError> {
     let known: Vec<&str> = bugs::SUITES.into_iter().map(|(name, _)| name).collect();
     if !known.contains(&args.name.as_str()) {
         let known = known.join(", ");
-        return Err(Refusal::wrong(format_args!("unknown suite `{}`; known: {known}", args.name)));
+        return Err(CliError::usage(format_args!("unknown suite `{}`; known: {known}", args.name)));
     }
     if !cfg!(feature = "bugs") && !args.control_only {
-        return Err(Refusal::wrong("this build has no bugs to enable: use --control-only"));
+        return Err(CliError::usage("this build has no bugs to enable: use --control-only"));
     }
     let budget = args.budget.map(|budget| seconds("--budget", budget, MAX_BUDGET)).transpose()?;
     if let Some(suite) = servers::suite(args, budget)? {
@@ -169,10 +169,10 @@ pub(crate) fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
         methods.push(Method::Simulator);
     }
     if args.output.json && methods.len() != 1 {
-        return Err(Refusal::wrong("--json needs a single --method"));
+        return Err(CliError::usage("--json needs a single --method"));
     }
     if args.shrink && methods != [Method::Simulator] {
-        return Err(Refusal::wrong("--shrink needs --method simulator"));
+        return Err(CliError::usage("--shrink needs --method simulator"));
     }
     let mut cases = Vec::new();
     let result = search_raft(&methods, &only, budget, page.as_ref(), args, &mut cases);
@@ -188,7 +188,7 @@ fn search_raft(
     page: Option<&Page>,
     args: &SuiteArgs,
     cases: &mut Vec<TestCase>,
-) -> Result<Exit, Refusal> {
+) -> Result<Exit, CliError> {
     let mut exit = Exit::Valid;
     for &method in methods {
         let bugs = if only.is_empty() && !args.control_only { method.detectable() } else { only.to_vec() };
@@ -215,7 +215,7 @@ fn search_raft(
 }
 
 /// Checks that the report files and the `--out` directory can be written, and sets the number of threads.
-fn prepare(args: &SuiteArgs) -> Result<(), Refusal> {
+fn prepare(args: &SuiteArgs) -> Result<(), CliError> {
     args.output.reports.check()?;
     args.out.as_deref().map(|path| writable_folder("--out", path)).transpose()?;
     threads::use_threads(args.threads)

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use model::{CI, Failure, Found, Limit, Limits, Unknown, Verdict};
 use raft::{Bug, Bugs};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::signals::{is_interrupted, stop_on_signal};
 use report::words::program;
 use report::{Board, threads};
@@ -16,9 +16,9 @@ use super::SuiteArgs;
 use super::results::{Detection, Results, Row, Search, Undetectable};
 
 /// Searches for these bugs, and then runs the control test.
-pub(super) fn run(bugs: &[Bug], args: &SuiteArgs) -> Result<Results, Refusal> {
+pub(super) fn run(bugs: &[Bug], args: &SuiteArgs) -> Result<Results, CliError> {
     if let Some(bug) = bugs.iter().find(|bug| !model::shows(**bug)) {
-        return Err(Refusal::wrong(format_args!(
+        return Err(CliError::usage(format_args!(
             "--only {bug}: this bug is in the crate {}; the model checker runs only the Raft core and cannot find it",
             bug.crate_name()
         )));

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use history::text::{count, table};
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::{TerminalSummary, Verdict, render};
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ pub(super) struct Report<'a> {
 }
 
 impl Report<'_> {
-    pub(super) fn print(&self) -> Result<Exit, Refusal> {
+    pub(super) fn print(&self) -> Result<Exit, CliError> {
         let output = &self.args.output;
         if output.json {
             render::json(&self.object())?;

@@ -11,7 +11,7 @@ use std::{fs, thread};
 
 use nemesis_net::{Launch, Supervisor};
 use raft::Bug;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::flags::LONGEST;
 use report::signals::is_interrupted;
 use report::{Board, Example, Kind, Totals};
@@ -55,7 +55,7 @@ pub(super) fn detectable() -> Vec<Bug> {
 }
 
 /// Searches for each bug, and then runs the control test with no bug enabled.
-pub(super) fn run(bugs: &[Bug], budget: Option<Duration>, args: &SuiteArgs) -> Result<Results, Refusal> {
+pub(super) fn run(bugs: &[Bug], budget: Option<Duration>, args: &SuiteArgs) -> Result<Results, CliError> {
     let budget = budget.unwrap_or(BUDGET);
     let undetectable = UNDETECTABLE.map(|(bug, why)| Undetectable::new(bug.known(), why)).into();
     let mut results = Results { undetectable, budget: Some(budget), ..Results::default() };
@@ -85,7 +85,7 @@ pub(super) fn run(bugs: &[Bug], budget: Option<Duration>, args: &SuiteArgs) -> R
 }
 
 /// Runs `harness search` with `flag`, until its first finding or the end of its budget.
-fn run_search(budget: Duration, flag: &str, args: &SuiteArgs) -> Result<(Search, Totals), Refusal> {
+fn run_search(budget: Duration, flag: &str, args: &SuiteArgs) -> Result<(Search, Totals), CliError> {
     let limit = format!("--for={}", budget.as_secs_f64());
     let words = ["search", "--system=raft", "--fail-fast", "--no-shrink", "--json", limit.as_str(), flag];
     let mut arguments = Vec::from(words.map(OsString::from));
@@ -117,8 +117,8 @@ fn control_doubts(totals: &Totals) -> Vec<String> {
 }
 
 /// Runs the current executable as a child process, and parses its JSON output. Stops the child on Ctrl-C.
-fn run_harness(arguments: Vec<OsString>) -> Result<Printed, Refusal> {
-    let directory = tempfile::tempdir().map_err(Refusal::broken)?;
+fn run_harness(arguments: Vec<OsString>) -> Result<Printed, CliError> {
+    let directory = tempfile::tempdir().map_err(CliError::internal)?;
     let stdout = directory.path().join("stdout");
     let stderr = directory.path().join("stderr");
     let launch = Launch {
@@ -131,17 +131,17 @@ fn run_harness(arguments: Vec<OsString>) -> Result<Printed, Refusal> {
         stderr: stderr.clone(),
         ..Launch::default()
     };
-    let supervisor = Supervisor::start().map_err(Refusal::broken)?;
-    let mut process = supervisor.spawn(launch).map_err(Refusal::broken)?;
-    while process.ended().map_err(Refusal::broken)?.is_none() {
+    let supervisor = Supervisor::start().map_err(CliError::internal)?;
+    let mut process = supervisor.spawn(launch).map_err(CliError::internal)?;
+    while process.ended().map_err(CliError::internal)?.is_none() {
         if is_interrupted() {
-            process.stop(STOP_TIMEOUT).map_err(Refusal::broken)?;
+            process.stop(STOP_TIMEOUT).map_err(CliError::internal)?;
         }
         thread::sleep(POLL);
     }
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let printed = serde_json::from_str(&read(stdout));
-    printed.map_err(|_| Refusal::broken(format_args!("the search has no result: {}", read(stderr).trim())))
+    printed.map_err(|_| CliError::internal(format_args!("the search has no result: {}", read(stderr).trim())))
 }
 
 fn detection(failure: &Example) -> Detection {

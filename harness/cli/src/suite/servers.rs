@@ -7,7 +7,7 @@ use raft::Bugs;
 use report::bugs::{
     self, CACHE_SUITE as CACHE, EVENT_STORE_SUITE as EVENT_STORE, KnownBug, STORE_SUITE as STORE,
 };
-use report::exit::Refusal;
+use report::exit::CliError;
 use sim::System;
 use sim::bug_search::{self, Visibility};
 
@@ -44,7 +44,7 @@ const NEEDS_QUEUE: &str =
     "it is found by `harness sim --system event-store --workload queue --nemesis all --bug NAME`";
 
 /// Builds `bugs-kv`, `bugs-event-store` or `bugs-cache`. Returns `None` for any other suite.
-pub(super) fn suite(args: &SuiteArgs, budget: Option<Duration>) -> Result<Option<Suite>, Refusal> {
+pub(super) fn suite(args: &SuiteArgs, budget: Option<Duration>) -> Result<Option<Suite>, CliError> {
     let (system, known, plans): (_, Vec<KnownBug>, _) = match args.name.as_str() {
         STORE => (System::Raft, bugs::of_store().collect(), bug_search::store_plans()),
         EVENT_STORE => (System::EventStore, bugs::of_events().collect(), bug_search::event_store_plans()),
@@ -52,14 +52,14 @@ pub(super) fn suite(args: &SuiteArgs, budget: Option<Duration>) -> Result<Option
         _ => return Ok(None),
     };
     if args.method.iter().any(|method| *method != Method::Simulator) {
-        return Err(Refusal::wrong(format_args!("--method: {} supports only the simulator", args.name)));
+        return Err(CliError::usage(format_args!("--method: {} supports only the simulator", args.name)));
     }
     if args.table.is_some() {
-        return Err(Refusal::wrong("--table is only supported for bugs-raft"));
+        return Err(CliError::usage("--table is only supported for bugs-raft"));
     }
     let only = bugs::among("--only", &known, &args.only)?;
     if let Some(name) = only.iter().find(|name| needs_queue(system, name)) {
-        return Err(Refusal::wrong(format_args!("--only {name}: {NEEDS_QUEUE}")));
+        return Err(CliError::usage(format_args!("--only {name}: {NEEDS_QUEUE}")));
     }
 
     let mut suite = Suite {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use report::exit::Refusal;
+use report::exit::CliError;
 
 use super::editor::{AddedSync, Candidate, Editor};
 use super::{MAX_STATES, SuggestedFix};
@@ -33,7 +33,7 @@ pub(crate) fn combine<'a>(
     recording: &Recording,
     explorer: &Explorer<'_>,
     max_states: usize,
-) -> Result<Option<CombinedSyncs>, Refusal> {
+) -> Result<Option<CombinedSyncs>, CliError> {
     let lists: Vec<&[AddedSync]> =
         remedies.map(SuggestedFix::syncs).filter(|syncs| !syncs.is_empty()).collect();
     if lists.is_empty() {
@@ -43,7 +43,7 @@ pub(crate) fn combine<'a>(
     let mut candidates =
         editor.without_duplicates(lists.iter().copied().flatten().map(|sync| &sync.candidate));
 
-    let verify = |candidates: &[Candidate]| -> Result<Option<Verification>, Refusal> {
+    let verify = |candidates: &[Candidate]| -> Result<Option<Verification>, CliError> {
         let (changed, _) = editor.with_candidates(candidates);
         let explored = explorer.explore(&changed, max_states.min(MAX_STATES), Purpose::VerifyAll)?;
         let is_complete = editor.covers_all_states(&explored);

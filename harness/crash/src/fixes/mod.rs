@@ -13,7 +13,7 @@ mod combined;
 mod editor;
 
 use faulty_disk::model::Op;
-use report::exit::Refusal;
+use report::exit::CliError;
 
 pub(crate) use self::combined::{CombinedSyncs, combine};
 pub(crate) use self::editor::AddedSync;
@@ -63,7 +63,7 @@ pub(crate) fn find(
     recording: &Recording,
     explorer: &Explorer<'_>,
     max_states: usize,
-) -> Result<SuggestedFix, Refusal> {
+) -> Result<SuggestedFix, CliError> {
     let lost_ops = &example.outcome.lost_ops;
     let Some(first_lost) = lost_ops.first() else {
         return Ok(SuggestedFix::NothingLost { has_mappings: !recording.mapped_files.is_empty() });
@@ -94,7 +94,7 @@ impl SuggestedFix {
 impl Search<'_> {
     /// Adds syncs until the failure disappears, starting with the lost op at position `cause`. Returns `None`
     /// if the search gives up.
-    fn few_syncs(&self, mut cause: usize) -> Result<Option<SuggestedFix>, Refusal> {
+    fn few_syncs(&self, mut cause: usize) -> Result<Option<SuggestedFix>, CliError> {
         let mut candidates: Vec<Candidate> = Vec::new();
         for _ in 0..MAX_ROUNDS {
             // If this call site already syncs after its last op, try syncing after each op, since their order
@@ -131,9 +131,9 @@ impl Search<'_> {
         &self,
         mut candidates: Vec<Candidate>,
         mut explored: Explored,
-    ) -> Result<Option<SuggestedFix>, Refusal> {
+    ) -> Result<Option<SuggestedFix>, CliError> {
         let mut keep_if_enough =
-            |candidates: &mut Vec<Candidate>, fewer: Vec<Candidate>| -> Result<(), Refusal> {
+            |candidates: &mut Vec<Candidate>, fewer: Vec<Candidate>| -> Result<(), CliError> {
                 let verified = self.explore(&self.editor.with_candidates(&fewer).0)?;
                 if self.failure_in(&verified).is_none() && !self.explorer.checker.is_stopped() {
                     *candidates = fewer;
@@ -166,7 +166,7 @@ impl Search<'_> {
         Ok(Some(SuggestedFix::Syncs { syncs, is_complete: self.editor.covers_all_states(&explored) }))
     }
 
-    fn sync_everything(&self) -> Result<SuggestedFix, Refusal> {
+    fn sync_everything(&self) -> Result<SuggestedFix, CliError> {
         let is_store =
             |at: usize| self.editor.recording.steps.get(at).is_some_and(|step| step.action == Action::Store);
         let can_sync_after = |at: usize| self.editor.ops[at].is_some() && !(is_store(at) && is_store(at + 1));
@@ -181,7 +181,7 @@ impl Search<'_> {
         })
     }
 
-    fn explore(&self, changed: &Recording) -> Result<Explored, Refusal> {
+    fn explore(&self, changed: &Recording) -> Result<Explored, CliError> {
         self.explorer.explore(changed, self.max_states, Purpose::VerifyKind(self.kind))
     }
 

@@ -12,7 +12,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use history::text::count;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::render::without_controls;
 use report::{Folder, Kind, Outcome, RunRecord, SavedEngine, Synopsis, Verdict};
 use serde::Serialize;
@@ -187,7 +187,7 @@ impl Report {
         folder: &Folder,
         recorded: &Recorded,
         findings: &Findings,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CliError> {
         for (failure, Finding { example, .. }) in self.failures.iter().zip(&findings.kinds) {
             let save = || {
                 fs::create_dir(&failure.folder)?;

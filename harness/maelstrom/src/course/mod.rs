@@ -12,7 +12,7 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::Args;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::words::program;
 use report::{bugs, flags, render};
 use serde::{Deserialize, Serialize};
@@ -151,7 +151,7 @@ const STEPS: [Step; 9] = [
 ];
 
 /// Runs `harness course`. `argv` is the command line, of which only the program's name is used.
-pub fn course(args: &CourseArgs, argv: &[String]) -> Result<Exit, Refusal> {
+pub fn course(args: &CourseArgs, argv: &[String]) -> Result<Exit, CliError> {
     let Some(name) = &args.step else { return list(args.common.output.json) };
     let test = test_of_step(args, &args.to_case(argv))?;
 
@@ -188,14 +188,14 @@ impl CourseArgs {
 }
 
 /// Looks up a step by its name or number, and returns it with its number.
-fn find_step(name: &str) -> Result<(usize, Step), Refusal> {
+fn find_step(name: &str) -> Result<(usize, Step), CliError> {
     (1_usize..)
         .zip(STEPS)
         .find(|(number, step)| step.name == name || number.to_string() == name)
         .ok_or_else(|| flags::unknown("course", "step", name, &STEPS.map(|step| step.name)))
 }
 
-pub(crate) fn test_of_step(args: &CourseArgs, origin: &NodeCase) -> Result<Test, Refusal> {
+pub(crate) fn test_of_step(args: &CourseArgs, origin: &NodeCase) -> Result<Test, CliError> {
     let (number, step) = find_step(args.step.as_deref().unwrap_or_default())?;
 
     let mut common = args.common.clone();
@@ -204,7 +204,7 @@ pub(crate) fn test_of_step(args: &CourseArgs, origin: &NodeCase) -> Result<Test,
         common.seeds.seeds = Some(step.seeds.to_owned());
     }
     if common.bin.is_none() && step.name == EXAMPLE {
-        common.bin = Some(std::env::current_exe().map_err(Refusal::broken)?);
+        common.bin = Some(std::env::current_exe().map_err(CliError::internal)?);
         common.arguments.splice(..0, ["maelstrom", "example-node"].map(str::to_owned));
     } else if common.bin.is_none() {
         common.bin = Some(own_file(&step)?);
@@ -215,16 +215,16 @@ pub(crate) fn test_of_step(args: &CourseArgs, origin: &NodeCase) -> Result<Test,
     Ok(Test { title, rules: step.rules, majority: step.majority, ..test_args.into_test(origin)? })
 }
 
-fn own_file(step: &Step) -> Result<PathBuf, Refusal> {
+fn own_file(step: &Step) -> Result<PathBuf, CliError> {
     let path = PathBuf::from(format!("./{}.py", step.name));
     if path.exists() {
         return Ok(path);
     }
     let hint = "change to the directory that `harness init course` creates, or pass your program with --bin";
-    Err(Refusal::wrong(format_args!("there is no {}: {hint}", path.display())))
+    Err(CliError::usage(format_args!("there is no {}: {hint}", path.display())))
 }
 
-fn list(json: bool) -> Result<Exit, Refusal> {
+fn list(json: bool) -> Result<Exit, CliError> {
     if json {
         let object = |Step { name, title, flags, seeds, .. }| json!({ "name": name, "title": title, "flags": flags, "seeds": seeds });
         return render::json(&json!({ "steps": STEPS.map(object) })).map(|()| Exit::Valid);
@@ -238,8 +238,8 @@ fn list(json: bool) -> Result<Exit, Refusal> {
 }
 
 /// Runs `harness maelstrom example-node`.
-pub(crate) fn example_node(args: &ExampleArgs) -> Result<Exit, Refusal> {
+pub(crate) fn example_node(args: &ExampleArgs) -> Result<Exit, CliError> {
     let bugs = bugs::of_raft("--bug", &args.bug)?;
-    raft_node::run(raft::Bugs::of(bugs)).map_err(Refusal::broken)?;
+    raft_node::run(raft::Bugs::of(bugs)).map_err(CliError::internal)?;
     Ok(Exit::Valid)
 }

@@ -158,7 +158,7 @@ impl Node {
         for answer in output.answer {
             match answer {
                 Answer::ReadAt { id, index } => self.reads.push((index, id)),
-                Answer::Refused { id, why } => self.respond(id, error(11, &why.to_string()))?,
+                Answer::Rejected { id, why } => self.respond(id, error(11, &why.to_string()))?,
                 Answer::Accepted { .. } | Answer::Forwarded { .. } | Answer::Transferred { .. } => {}
             }
         }

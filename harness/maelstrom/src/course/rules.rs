@@ -54,9 +54,9 @@ pub(crate) fn every_copy_serves_reads(record: &Record) -> Option<Finding> {
     }
 
     // Error 20 (key does not exist) also counts as serving the read.
-    let refusals = of_type(record, "error").filter(|error| body(error)["code"] == 20);
+    let rejections = of_type(record, "error").filter(|error| body(error)["code"] == 20);
     let serving: BTreeSet<&str> =
-        of_type(record, "read_ok").chain(refusals).map(|reply| &*reply.from).collect();
+        of_type(record, "read_ok").chain(rejections).map(|reply| &*reply.from).collect();
     let (node, count) =
         calm_reads.iter().find(|(node, count)| **count >= ENOUGH_READS && !serving.contains(*node))?;
     let sentence = format!("{node} served no read, although it got {count} while there was no fault");

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use checker::Witness;
 use history::{Plain, Writer};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::{Coverage, Folder, RunRecord, Synopsis};
 use serde::Serialize;
 
@@ -144,7 +144,7 @@ pub(crate) fn conclude(
     planned: &Script,
     record: &Record,
     mut results: Results,
-) -> Result<Report, Refusal> {
+) -> Result<Report, CliError> {
     let targets = grade(test, record, &mut results);
     let coverage = coverage(&test.settings, planned, record);
     let mut report = Report::new(test, folder, record, &results, targets, coverage);
@@ -159,11 +159,11 @@ pub(crate) fn conclude(
         })
     })?;
     let edn = edn::results(&test.settings, record, &results);
-    folder.write("results.edn", &edn).map_err(Refusal::broken)?;
+    folder.write("results.edn", &edn).map_err(CliError::internal)?;
     folder
         .write(Folder::PAGE, page::page(test, record, history, &results, &report))
-        .map_err(Refusal::broken)?;
-    report.full_record().save(folder).map_err(Refusal::broken)?;
+        .map_err(CliError::internal)?;
+    report.full_record().save(folder).map_err(CliError::internal)?;
     report.edn = test.is_drop_in.then_some(edn);
     Ok(report)
 }
@@ -280,10 +280,10 @@ fn write(
     folder: &Folder,
     name: &str,
     fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> Result<(), Refusal> {
-    let mut out = BufWriter::new(folder.create_file(name).map_err(Refusal::broken)?);
+) -> Result<(), CliError> {
+    let mut out = BufWriter::new(folder.create_file(name).map_err(CliError::internal)?);
     let written = fill(&mut out).and_then(|()| out.flush());
-    written.map_err(|error| Refusal::broken(format_args!("{}: {error}", folder.file(name).display())))
+    written.map_err(|error| CliError::internal(format_args!("{}: {error}", folder.file(name).display())))
 }
 
 /// A writer that ignores flushes. The history writer flushes after every line, which is only useful while a

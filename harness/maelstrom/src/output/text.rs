@@ -2,7 +2,7 @@
 
 use history::text::count as counted;
 use itertools::Itertools as _;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::render::Lines;
 use report::{Folder, Synopsis, TerminalSummary, Verdict};
 
@@ -41,7 +41,7 @@ pub(crate) fn print(
     verdict: Verdict,
     details: &str,
     summary: &TerminalSummary,
-) -> Result<(), Refusal> {
+) -> Result<(), CliError> {
     test.output.print_summary(details, summary)?;
     if test.is_drop_in { test.output.print(final_line(verdict)) } else { Ok(()) }
 }
@@ -56,7 +56,7 @@ fn final_line(verdict: Verdict) -> &'static str {
 
 impl Report {
     /// Prints the EDN results in drop-in mode, because scripts search Maelstrom's output for them.
-    pub(crate) fn print_edn(&self, test: &Test) -> Result<(), Refusal> {
+    pub(crate) fn print_edn(&self, test: &Test) -> Result<(), CliError> {
         self.edn.iter().try_for_each(|edn| test.output.print(&format!("\n{edn}\n")))
     }
 

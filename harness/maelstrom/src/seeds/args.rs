@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::series::{self, Part, PartArgs};
 use report::words::quote;
 use report::{Folder, Rule, threads};
@@ -101,14 +101,14 @@ impl SeedArgs {
         settings: &Settings,
         seed: Option<u64>,
         count: u64,
-    ) -> Result<Option<Seeds>, Refusal> {
+    ) -> Result<Option<Seeds>, CliError> {
         let replay = self.replay.as_deref().map(|path| CaseFile::read(path, settings)).transpose()?;
         let range = match (&self.seeds, seed, &replay) {
             (Some(_), ..) if count > 1 => {
-                return Err(Refusal::wrong("--seeds takes the place of --test-count"));
+                return Err(CliError::usage("--seeds takes the place of --test-count"));
             }
             (Some(text), ..) => series::seeds(text)?,
-            (None, ..) if self.part.is_given() => return Err(Refusal::wrong("--part needs --seeds")),
+            (None, ..) if self.part.is_given() => return Err(CliError::usage("--part needs --seeds")),
             (None, _, Some(file)) => from_seed(seed.unwrap_or(file.seed), 1)?,
             (None, Some(seed), None) if !self.real_time => from_seed(seed, count)?,
             _ => return Ok(None),
@@ -130,10 +130,10 @@ impl SeedArgs {
     }
 }
 
-fn from_seed(seed: u64, count: u64) -> Result<Range<u64>, Refusal> {
+fn from_seed(seed: u64, count: u64) -> Result<Range<u64>, CliError> {
     let end = seed.checked_add(count);
     end.map(|end| seed..end)
-        .ok_or_else(|| Refusal::wrong(format_args!("--seed must be at most {}", u64::MAX - count)))
+        .ok_or_else(|| CliError::usage(format_args!("--seed must be at most {}", u64::MAX - count)))
 }
 
 impl Seeds {
@@ -164,7 +164,7 @@ impl Seeds {
     }
 
     /// Sets the number of threads, which a process can do only once.
-    pub(super) fn use_threads(&self) -> Result<(), Refusal> {
+    pub(super) fn use_threads(&self) -> Result<(), CliError> {
         static IS_SET: std::sync::Once = std::sync::Once::new();
         let mut result = Ok(());
         IS_SET.call_once(|| result = threads::use_threads(self.threads));
@@ -223,25 +223,25 @@ impl CaseFile {
     }
 
     /// Writes `case.json` into a run directory, and returns the file's shell-quoted path.
-    pub(crate) fn write(&self, folder: &Folder) -> Result<String, Refusal> {
-        folder.write_json(CaseFile::NAME, self).map_err(Refusal::broken)?;
+    pub(crate) fn write(&self, folder: &Folder) -> Result<String, CliError> {
+        folder.write_json(CaseFile::NAME, self).map_err(CliError::internal)?;
         let here = std::env::current_dir().unwrap_or_default();
         let path = folder.file(CaseFile::NAME);
         Ok(quote(&path.strip_prefix(here).unwrap_or(&path).to_string_lossy()))
     }
 
-    pub(super) fn read(path: &Path, settings: &Settings) -> Result<CaseFile, Refusal> {
-        let wrong =
-            |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("--replay {}: {why}", path.display()));
-        let text = history::read_text(path).map_err(|error| wrong(&error))?;
-        let file: CaseFile = serde_json::from_str(&text).map_err(|error| wrong(&error))?;
+    pub(super) fn read(path: &Path, settings: &Settings) -> Result<CaseFile, CliError> {
+        let usage_error =
+            |why: &dyn std::fmt::Display| CliError::usage(format_args!("--replay {}: {why}", path.display()));
+        let text = history::read_text(path).map_err(|error| usage_error(&error))?;
+        let file: CaseFile = serde_json::from_str(&text).map_err(|error| usage_error(&error))?;
         if file.workload != settings.workload.to_string() {
-            return Err(wrong(&format_args!("this is a case of the workload {}", file.workload)));
+            return Err(usage_error(&format_args!("this is a case of the workload {}", file.workload)));
         }
         // Allow an extra `MAJORITY_TIME`, because a run is extended by that much when the majority side of a
         // partition stalls.
         if file.time_limit > settings.time_limit + MAJORITY_TIME {
-            return Err(wrong(
+            return Err(usage_error(
                 &"the case is longer than --time-limit: give the flags of the search that saved it",
             ));
         }

@@ -18,7 +18,7 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use history::text::count;
-use report::exit::{Exit, Refusal};
+use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::render::{self, Lines};
 use report::series::{Definition, Inputs, Series, Summary};
@@ -36,9 +36,9 @@ use crate::test::Test;
 const DIVERGED: &str = "this is not the recorded run, which failed, so it proves no fix; use `harness recheck` on the case's directory";
 
 /// Runs all seeds of one `--part`. Then, for each distinct finding, reduces the smallest run that had it.
-pub(crate) fn part(tests: &[Test]) -> Result<Exit, Refusal> {
+pub(crate) fn part(tests: &[Test]) -> Result<Exit, CliError> {
     let [test] = tests else {
-        return Err(Refusal::wrong("--part needs a single test, and this challenge has several"));
+        return Err(CliError::usage("--part needs a single test, and this challenge has several"));
     };
     let trials = Trials::new(test)?;
     let mut series = open(&trials)?;
@@ -48,7 +48,7 @@ pub(crate) fn part(tests: &[Test]) -> Result<Exit, Refusal> {
 }
 
 /// Runs these tests, each with its seeds, until one is not valid.
-pub(crate) fn command(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refusal> {
+pub(crate) fn command(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, CliError> {
     let mut last = (Exit::Valid, Value::Null);
     for test in tests {
         last = search(&Trials::new(test)?, cases)?;
@@ -64,7 +64,7 @@ pub(crate) fn command(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit,
 }
 
 /// Opens the [`Series`] that collects the results of a test's seeds, and prints its header.
-fn open(trials: &Trials<'_>) -> Result<Series, Refusal> {
+fn open(trials: &Trials<'_>) -> Result<Series, CliError> {
     let Trials { test, seeds, .. } = trials;
     // Identify the program by its checksum. Fall back to 0, because a program can be executable without being
     // readable.
@@ -91,7 +91,7 @@ struct Effort {
 }
 
 /// Runs the seeds until a run is invalid. Returns the exit status, and the object to print for `--json`.
-fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value), Refusal> {
+fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value), CliError> {
     let Trials { test, seeds, .. } = *trials;
     let is_single = !seeds.is_search();
     let mut series = open(trials)?;
@@ -166,7 +166,7 @@ fn print(
     summary: &Summary,
     effort: &Effort,
     shown_run: Option<&Saved>,
-) -> Result<(), Refusal> {
+) -> Result<(), CliError> {
     let Totals { runs, ops, checksum, situations, .. } = summary.totals();
     let mut details = Lines::default();
     if trials.is_virtual {

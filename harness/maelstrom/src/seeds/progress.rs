@@ -2,7 +2,7 @@
 //!
 //! These look the same in one short run, so the case is run again, either for longer or without faults.
 
-use report::exit::Refusal;
+use report::exit::CliError;
 
 use super::trials::Trials;
 use crate::course::{self, MAJORITY_TIME, RequiredProgress};
@@ -15,7 +15,7 @@ const SHORT_EXTENSION: u64 = 5 * SECOND;
 impl Trials<'_> {
     /// True if some kind of op never succeeded under the faults, but succeeds without them. That isn't the
     /// program's fault: a few fault mixes prevent even a correct program from making progress.
-    pub(super) fn is_overwhelmed(&self, case: &Case, run: &Run) -> Result<bool, Refusal> {
+    pub(super) fn is_overwhelmed(&self, case: &Case, run: &Run) -> Result<bool, CliError> {
         let lacks_success = |run: &Run| run.finding().is_some_and(|finding| finding.rule == "no-success");
         // Don't blame the program when replaying fixed ops in real time. A reduced case has so few ops that
         // they may all fall within an election.
@@ -46,7 +46,7 @@ impl Trials<'_> {
 
     /// Repeats a stalled run, letting it continue past its time limit. Returns the longer run if the cluster
     /// stays stuck or the additional ops show a violation. Otherwise returns the original run.
-    pub(super) fn await_recovery(&self, case: Case, mut run: Run) -> Result<(Case, Run), Refusal> {
+    pub(super) fn await_recovery(&self, case: Case, mut run: Run) -> Result<(Case, Run), CliError> {
         let mut longer_case = case.clone();
         longer_case.settings.needs_progress = true;
         let longer = self.run_case(&longer_case)?;
@@ -63,7 +63,7 @@ impl Trials<'_> {
 
     /// For each partition whose majority side made no progress, reruns the case with that partition extended.
     /// Returns the first extended run that is not valid.
-    pub(super) fn await_majorities(&self, case: &Case, run: &Run) -> Result<Option<(Case, Run)>, Refusal> {
+    pub(super) fn await_majorities(&self, case: &Case, run: &Run) -> Result<Option<(Case, Run)>, CliError> {
         let is_strict_register = case.settings.strict && case.settings.workload == Workload::LinKv;
         let is_implied = is_strict_register && self.test.is_mixed && self.test.rules.is_empty();
         let Some(duty) = self.test.majority.or(is_implied.then_some(RequiredProgress::Commit)) else {
@@ -86,7 +86,7 @@ impl Trials<'_> {
         record: &Record,
         partition: &PlannedFault,
         duty: RequiredProgress,
-    ) -> Result<Option<(Case, Run)>, Refusal> {
+    ) -> Result<Option<(Case, Run)>, CliError> {
         let faults = &record.script.faults;
         let run_with = |faults: Vec<PlannedFault>| {
             let mut other = case.clone();

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use history::text::count;
 use itertools::Itertools as _;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::render::Lines;
 use report::signals::stop_on_signal;
 use report::{Board, Example, Folder, TerminalSummary, Verdict};
@@ -94,7 +94,7 @@ pub(super) fn save(
     out: &Path,
     trial: Trial,
     finding: Option<&Finding>,
-) -> Result<Saved, Refusal> {
+) -> Result<Saved, CliError> {
     let of_seed = trials.test.with_seed(trial.seed);
     let test = Test { out: out.to_owned(), ..of_seed.for_case(&trial.case) };
     let mut remarks = Vec::from_iter(of_seed.drawn_settings(&trial.case));
@@ -140,7 +140,7 @@ pub(super) fn save(
         run = smaller;
     }
 
-    write_logs(&test, &folder, &run.record).map_err(Refusal::broken)?;
+    write_logs(&test, &folder, &run.record).map_err(CliError::internal)?;
     run.results.remarks.extend(remarks);
     let report = output::conclude(&test, &folder, &planned, &run.record, run.results)?;
     if let Some(finding) = finding {
@@ -207,7 +207,7 @@ fn describe_reduction(original: &Run, reduced: &Run, is_finished: bool) -> Strin
     }
 }
 
-fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Option<Shrunk>, Refusal> {
+fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Option<Shrunk>, CliError> {
     // A missed performance target can't be reduced, because it is measured over all ops.
     let has_cause = finding.rule != "target";
     // Reducing in real time takes minutes, so do it only if the user passed `--real-time`.

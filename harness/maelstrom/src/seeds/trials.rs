@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use checker::Budget;
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::run_log::RunKind;
 use report::series::Engine;
 use report::signals::{is_interrupted, stop_on_signal};
@@ -68,7 +68,7 @@ impl Repetition {
 }
 
 impl<'a> Trials<'a> {
-    pub(super) fn new(test: &'a Test) -> Result<Trials<'a>, Refusal> {
+    pub(super) fn new(test: &'a Test) -> Result<Trials<'a>, CliError> {
         let seeds = test.seeds.as_ref().expect("all tests of a command have the same flags");
         seeds.use_threads()?;
         fs::create_dir_all(&test.out).map_err(report::flags::of("--out"))?;
@@ -97,7 +97,7 @@ impl<'a> Trials<'a> {
     pub(super) fn with_subject<T>(
         &self,
         work: impl FnOnce(Subject<'_>) -> io::Result<T>,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, CliError> {
         let check = |settings: &Settings, record: &Record| self.check(settings, record);
         let subject = Subject::new(&self.program, self.scratch.path(), &check, stop_on_signal());
         let real_run = |Case { settings, script, .. }: &Case| {
@@ -113,7 +113,7 @@ impl<'a> Trials<'a> {
         } else {
             subject
         };
-        work(subject).map_err(Refusal::broken)
+        work(subject).map_err(CliError::internal)
     }
 
     fn check(&self, settings: &Settings, record: &Record) -> Results {
@@ -122,13 +122,13 @@ impl<'a> Trials<'a> {
         results
     }
 
-    pub(super) fn run_case(&self, case: &Case) -> Result<Run, Refusal> {
+    pub(super) fn run_case(&self, case: &Case) -> Result<Run, CliError> {
         self.with_subject(|subject| case.run(subject))
     }
 
     /// Runs a case. A failure recorded in real time may not recur on the first attempt, so a replay with
     /// `--shrink` tries more seeds.
-    fn first_run(&self, case: &mut Case) -> Result<Run, Refusal> {
+    fn first_run(&self, case: &mut Case) -> Result<Run, CliError> {
         let mut run = self.run_case(case)?;
         let tries = if self.seeds.replay.is_some() && self.seeds.shrinks { REPLAY_TRIES } else { 1 };
         for _ in 1..tries {
@@ -144,7 +144,7 @@ impl<'a> Trials<'a> {
     /// Records one run in the run log. Call this when a result is consumed, not when the run executes. Worker
     /// threads run ahead by an amount that depends on machine load, which would make the count
     /// nondeterministic.
-    pub(super) fn log(&self) -> Result<(), Refusal> {
+    pub(super) fn log(&self) -> Result<(), CliError> {
         self.test.log(if self.is_virtual { RunKind::Virtual } else { RunKind::Real })
     }
 }
@@ -154,7 +154,7 @@ impl Engine for Trials<'_> {
     type Run = Option<Trial>;
 
     /// Runs a seed. Repeats an invalid run to check that the failure is reproducible.
-    fn run(&self, seed: u64, _: &Path) -> Result<Option<Trial>, Refusal> {
+    fn run(&self, seed: u64, _: &Path) -> Result<Option<Trial>, CliError> {
         let mut case = self.seeds.case(self.test, seed);
         // `needs_progress` can extend a run past its time limit, which changes its checksum. In virtual time,
         // turn it off for the first run. `await_recovery` turns it on again if that run stalls.
@@ -222,7 +222,7 @@ impl Engine for Trials<'_> {
         Some(outcome)
     }
 
-    fn reduce(&self, signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
+    fn reduce(&self, signature: &str, example: &mut Example, out: &Path) -> Result<(), CliError> {
         // Rerun the seed, and reduce it only if the finding recurs. A real-time run may fail differently the
         // second time.
         if let Some(trial) = self.run(example.seed, out)?

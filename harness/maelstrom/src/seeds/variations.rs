@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::recheck::{SavedCommand, SavedFinding, Variations};
 use report::series::Engine as _;
 use report::{Board, Coverage, Folder, Outcome, Output, SavedEngine, Verdict};
@@ -51,10 +51,10 @@ pub(crate) fn variations(
     origin: &NodeCase,
     directory: &Path,
     saved: &SavedFinding,
-) -> Result<Box<dyn Variations>, Refusal> {
-    let setup: Setup = saved.setup()?.ok_or_else(|| Refusal::wrong("finding.json has no `setup`"))?;
+) -> Result<Box<dyn Variations>, CliError> {
+    let setup: Setup = saved.setup()?.ok_or_else(|| CliError::usage("finding.json has no `setup`"))?;
     let test = origin.tests()?.into_iter().find(|test| test.title == setup.title);
-    let test = test.ok_or_else(|| Refusal::wrong("the saved case no longer has this test"))?;
+    let test = test.ok_or_else(|| CliError::usage("the saved case no longer has this test"))?;
     let test = Test { is_mixed: setup.is_mixed, ..test.with_seed(setup.seed) };
     Ok(Box::new(NodeVariations::new(test, directory, setup.is_real_time, saved.threads)?))
 }
@@ -67,7 +67,7 @@ pub(crate) fn save_finding(
     coverage: &Coverage,
     folder: &Folder,
     is_real_time: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), CliError> {
     let mut saved = SavedFinding::new(SavedEngine::Maelstrom, signature, coverage);
     saved.command = Some(SavedCommand::new(&test.origin.words()));
     let Test { title, is_mixed, settings, .. } = test.clone();
@@ -78,7 +78,7 @@ pub(crate) fn save_finding(
         let board = Board::new();
         board.state(|| "measuring how often it fails".to_owned());
         let variations = NodeVariations::new(test.clone(), folder.path(), false, saved.threads)?;
-        let scratch = report::Scratch::create(&test.out, "running-").map_err(Refusal::broken)?;
+        let scratch = report::Scratch::create(&test.out, "running-").map_err(CliError::internal)?;
         saved.measure(&variations, scratch.path(), MAX_MEASURED_RUNS, MEASURING_TIME)?;
         board.end();
     }
@@ -91,7 +91,7 @@ impl NodeVariations {
         directory: &Path,
         is_real_time: bool,
         threads: usize,
-    ) -> Result<NodeVariations, Refusal> {
+    ) -> Result<NodeVariations, CliError> {
         let path = directory.join(CaseFile::NAME);
         let case = path.exists().then(|| CaseFile::read(&path, &test.settings)).transpose()?;
         Ok(NodeVariations { test, case, is_real_time, threads, invalid: Mutex::default() })
@@ -118,7 +118,7 @@ impl Variations for NodeVariations {
         number: u64,
         out: &Path,
         _: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, Refusal> {
+    ) -> Result<Option<Outcome>, CliError> {
         let test = self.test(number, out);
         let trials = Trials::new(&test)?;
         let trial = trials.run(test.settings.seed, out)?;
@@ -135,7 +135,7 @@ impl Variations for NodeVariations {
         Ok(Some(outcome))
     }
 
-    fn save(&self, number: u64, out: &Path, outcome: &mut Outcome) -> Result<(), Refusal> {
+    fn save(&self, number: u64, out: &Path, outcome: &mut Outcome) -> Result<(), CliError> {
         let trial = self.invalid.lock().unwrap_or_else(PoisonError::into_inner).remove(&number);
         let trial = trial.expect("only an invalid run is saved");
         let mut test = self.test(number, out);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cache::Bug;
 use cache::map::{Change, Incarnation, Proposal};
-use cache::replication::{Node, Refused};
+use cache::replication::{MessageError, Node};
 use raft::{Index, NodeId};
 use stateright::{Model, Property};
 
@@ -296,11 +296,11 @@ impl CacheModel {
         let Some(message) = message else { return };
         self.with(state, to, |process| match process.node.receive_frame(from, sender, (*message).clone()) {
             Ok(()) => Ok(()),
-            Err(Refused::Fault(fault)) => Err(fault),
+            Err(MessageError::Fault(fault)) => Err(fault),
             // A gap in the stream only occurs with `IgnoreMapVersion`. Drop the frame: the real server would
             // reconnect, but connections aren't modeled.
-            Err(Refused::Missing(_)) if self.bugs.has(Bug::IgnoreMapVersion) => Ok(()),
-            Err(Refused::Missing(missing)) => panic!("streams keep their order: {missing}"),
+            Err(MessageError::Missing(_)) if self.bugs.has(Bug::IgnoreMapVersion) => Ok(()),
+            Err(MessageError::Missing(missing)) => panic!("streams keep their order: {missing}"),
         });
     }
 

@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use raft::{
     Answer, Bugs, Change, Checkpoint, Config, Diverged, Entry, Envelope, HardState, Index, Input, Lease, Log,
-    Membership, Mono, NodeId, Now, Offer, Output, Payload, Persist, PersistId, Proposal, Raft, Refusal,
-    Request, RequestId, Restored, Role, SessionId, Suffix, Tail, Term, Timer, Voters, Wall, Wanted,
+    Membership, Mono, NodeId, Now, Offer, Output, Payload, Persist, PersistId, Proposal, Raft, Request,
+    RequestError, RequestId, Restored, Role, SessionId, Suffix, Tail, Term, Timer, Voters, Wall, Wanted,
 };
 
 use super::milestone::{Milestone, Milestones};
@@ -492,14 +492,14 @@ impl Effects {
             Answer::Accepted { .. } => {}
             Answer::Transferred { .. } => self.reached.add(Milestone::Transferred),
             Answer::Forwarded { .. } => self.reached.add(Milestone::Forwarded),
-            Answer::Refused { id, why } if id.session == OPERATOR => {
-                if why == Refusal::Untransferred {
+            Answer::Rejected { id, why } if id.session == OPERATOR => {
+                if why == RequestError::Untransferred {
                     self.reached.add(Milestone::TransferFailed);
                 }
             }
             // A duplicate of the rejected request may still be in flight, so the op's outcome is unknown.
             // Stop waiting for the op, but leave it pending in the history.
-            Answer::Refused { id, .. } => {
+            Answer::Rejected { id, .. } => {
                 self.node.waiting.retain(|op| ![Waiting::Write(id.seq), Waiting::Read(id.seq)].contains(op));
             }
             Answer::ReadAt { id, index } => {

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use self::formats::{Reports, TestCase};
 use self::summary::TerminalSummary;
-use crate::exit::{Exit, Refusal};
+use crate::exit::{CliError, Exit};
 
 /// The flags for the results of a command.
 #[derive(Args, Clone, Debug, Default, Serialize)]
@@ -33,13 +33,13 @@ pub struct Output {
 
 impl Output {
     /// Prints human-readable text, unless `--json` was given.
-    pub fn print(&self, text: &str) -> Result<(), Refusal> {
+    pub fn print(&self, text: &str) -> Result<(), CliError> {
         if self.json { Ok(()) } else { render::text(text) }
     }
 
     /// Prints the summary of a command, unless `--json` was given. With `--verbose`, prints `details` before
     /// it.
-    pub fn print_summary(&self, details: &str, summary: &TerminalSummary) -> Result<(), Refusal> {
+    pub fn print_summary(&self, details: &str, summary: &TerminalSummary) -> Result<(), CliError> {
         if self.json {
             return Ok(());
         }
@@ -55,8 +55,8 @@ impl Output {
         &self,
         title: &str,
         mut cases: Vec<TestCase>,
-        result: Result<Exit, Refusal>,
-    ) -> Result<Exit, Refusal> {
+        result: Result<Exit, CliError>,
+    ) -> Result<Exit, CliError> {
         // If the command failed, add the error to the report as a test case, so that CI doesn't show a
         // success.
         if let Err(error) = &result {
@@ -64,6 +64,6 @@ impl Output {
         }
         let written = self.reports.write(title, &cases);
         let exit = result?;
-        Ok(written.err().map_or(exit, |error| error.tell().worse(exit)))
+        Ok(written.err().map_or(exit, |error| error.print().worse(exit)))
     }
 }

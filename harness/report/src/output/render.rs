@@ -12,7 +12,7 @@ use checker::draw::text::{caption, draw};
 use checker::{By, Verdict, Why, Witness};
 use history::{printable, printable_lines};
 
-use crate::exit::Refusal;
+use crate::exit::CliError;
 use crate::words::truncate;
 
 /// The maximum number of characters to show of an op's result.
@@ -60,21 +60,21 @@ impl Display for Lines {
 }
 
 /// Prints text, escaping all control characters except newlines. A closed pipe (`| head`) is not an error.
-pub fn text(text: &str) -> Result<(), Refusal> {
+pub fn text(text: &str) -> Result<(), CliError> {
     verbatim(&printable_lines(text))
 }
 
 /// Prints machine-readable output without escaping it. The output must not contain untrusted data.
-pub fn verbatim(text: &str) -> Result<(), Refusal> {
+pub fn verbatim(text: &str) -> Result<(), CliError> {
     let mut out = io::stdout().lock();
     ignore_closed_pipe(out.write_all(text.as_bytes()).and_then(|()| out.flush()))
 }
 
 /// Converts the result of a write to standard output. A closed pipe, as with `| head`, is not an error.
-pub(super) fn ignore_closed_pipe(result: io::Result<()>) -> Result<(), Refusal> {
+pub(super) fn ignore_closed_pipe(result: io::Result<()>) -> Result<(), CliError> {
     match result {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(Refusal::broken(format_args!("standard output: {error}")))
+            Err(CliError::internal(format_args!("standard output: {error}")))
         }
         _ => Ok(()),
     }
@@ -87,8 +87,8 @@ pub fn without_controls(text: &str) -> String {
 }
 
 /// Prints one JSON object.
-pub fn json(value: &impl serde::Serialize) -> Result<(), Refusal> {
-    let line = serde_json::to_string_pretty(value).map_err(Refusal::broken)?;
+pub fn json(value: &impl serde::Serialize) -> Result<(), CliError> {
+    let line = serde_json::to_string_pretty(value).map_err(CliError::internal)?;
     text(&(line + "\n"))
 }
 

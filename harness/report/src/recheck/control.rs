@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::report::{Ending, Recheck};
 use super::{Evidence, FinishedRun, Variations, directory_of};
-use crate::exit::Refusal;
+use crate::exit::CliError;
 use crate::signals::is_interrupted;
 use crate::{Finding, Outcome, Verdict};
 
@@ -23,7 +23,7 @@ pub trait Control {
         number: u64,
         out: &Path,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, Refusal>;
+    ) -> Result<Option<Outcome>, CliError>;
 
     /// Names the nodes that lose their data, as in `all nodes`.
     fn victims(&self) -> String;
@@ -37,7 +37,7 @@ pub trait Control {
         attempts: u64,
         out: &Path,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<ControlResult, Refusal> {
+    ) -> Result<ControlResult, CliError> {
         let mut result = ControlResult::Stopped;
         for number in 1..=attempts {
             let Some(outcome) = self.run(number, out, must_stop)? else { return Ok(ControlResult::Stopped) };
@@ -71,7 +71,7 @@ impl Recheck {
         variations: &dyn Variations,
         directory: &Path,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CliError> {
         // Losing data may be as hard to detect as the bug, so a rarer bug gets more attempts.
         let attempts = (self.planned_passes() / 2).max(MIN_ATTEMPTS);
         let number = self.runs;

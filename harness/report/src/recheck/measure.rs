@@ -10,7 +10,7 @@ use super::rate::{FailureRate, MAX_RUNS};
 use super::report::{Ending, Recheck};
 use super::{Evidence, MAX_UNCOUNTED_STREAK, SavedFinding, Variations, directory_of, remove, remove_all_but};
 use crate::Outcome;
-use crate::exit::Refusal;
+use crate::exit::CliError;
 use crate::signals::is_interrupted;
 
 /// The minimum number of runs used to measure the failure rate.
@@ -30,7 +30,7 @@ impl SavedFinding {
         scratch: &Path,
         max_runs: u64,
         budget: Duration,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CliError> {
         let started = Instant::now();
         let threads = variations.threads();
         let run = |number| variations.run(number, &directory_of(scratch, number), &is_interrupted);
@@ -82,7 +82,7 @@ impl SavedFinding {
         variations: &dyn Variations,
         scratch: &Path,
         budget: Duration,
-    ) -> Result<Recheck, Refusal> {
+    ) -> Result<Recheck, CliError> {
         let started = Instant::now();
         let mut saved = self.clone();
         // Record whether the finding is reduced, which could no longer be told once it has a rate.

@@ -44,7 +44,7 @@ pub use self::rate::FailureRate;
 pub use self::report::Recheck;
 use self::report::{Ending, SkippedLongRun};
 pub use self::saved::{SavedCommand, SavedFinding};
-use crate::exit::Refusal;
+use crate::exit::CliError;
 use crate::signals::is_interrupted;
 use crate::{Board, Outcome, Severity, Verdict};
 
@@ -69,11 +69,11 @@ pub trait Variations: Sync {
         number: u64,
         out: &Path,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, Refusal>;
+    ) -> Result<Option<Outcome>, CliError>;
 
     /// Writes the files of a failed run to `out`, unless [`Variations::run`] already did, and updates the
     /// outcome.
-    fn save(&self, _number: u64, _out: &Path, _outcome: &mut Outcome) -> Result<(), Refusal> {
+    fn save(&self, _number: u64, _out: &Path, _outcome: &mut Outcome) -> Result<(), CliError> {
         Ok(())
     }
 
@@ -95,7 +95,7 @@ pub trait Variations: Sync {
 
     /// Finds the [`SavedFinding::data_roles`] of the unfixed system. The runs write their files under
     /// `scratch`.
-    fn data_roles(&self, _scratch: &Path) -> Result<BTreeSet<String>, Refusal> {
+    fn data_roles(&self, _scratch: &Path) -> Result<BTreeSet<String>, CliError> {
         Ok(BTreeSet::new())
     }
 
@@ -154,7 +154,7 @@ impl SavedFinding {
         directory: &Path,
         budget: Duration,
         long_faults: Option<bool>,
-    ) -> Result<Recheck, Refusal> {
+    ) -> Result<Recheck, CliError> {
         let started = Instant::now();
         let is_over = AtomicBool::new(false);
         let first_failure = OnceLock::new();
@@ -171,7 +171,7 @@ impl SavedFinding {
         let needs_long_run = AtomicBool::new(long.is_some());
         let long_runs = AtomicU64::new(1);
         let choose = |is_long| if is_long { long.unwrap_or(variations) } else { variations };
-        let run = |number| -> Result<Option<FinishedRun>, Refusal> {
+        let run = |number| -> Result<Option<FinishedRun>, CliError> {
             if must_stop() {
                 return Ok(None);
             }

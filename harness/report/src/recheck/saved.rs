@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::rate::{self, FailureRate};
-use crate::exit::Refusal;
+use crate::exit::CliError;
 use crate::{Coverage, Finding, Folder, Naming, Outcome, RequestTable, SavedEngine, Verdict, threads};
 
 const FORMAT: u64 = 1;
@@ -115,46 +115,49 @@ impl SavedFinding {
     }
 
     /// Reads `finding.json` from a directory. Returns `None` if the file doesn't exist.
-    pub fn read(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
+    pub fn read(directory: &Path) -> Result<Option<SavedFinding>, CliError> {
         let path = directory.join(SavedFinding::FILE);
         if !path.exists() {
             return Ok(None);
         }
-        let wrong = |why: &dyn Display| Refusal::wrong(format_args!("{}: {why}", path.display()));
-        let text = history::read_text(&path).map_err(|error| wrong(&error))?;
+        let usage_error = |why: &dyn Display| CliError::usage(format_args!("{}: {why}", path.display()));
+        let text = history::read_text(&path).map_err(|error| usage_error(&error))?;
 
         // Check the format number first, because a newer format may fail to parse with a confusing error.
-        let fields: Value = serde_json::from_str(&text).map_err(|error| wrong(&error))?;
+        let fields: Value = serde_json::from_str(&text).map_err(|error| usage_error(&error))?;
         if let Some(format) = fields["format"].as_u64().filter(|format| *format > FORMAT) {
-            return Err(wrong(&format_args!(
+            return Err(usage_error(&format_args!(
                 "this finding has format {format}, which needs a newer release"
             )));
         }
-        let saved: SavedFinding = serde_json::from_str(&text).map_err(|error| wrong(&error))?;
+        let saved: SavedFinding = serde_json::from_str(&text).map_err(|error| usage_error(&error))?;
         if saved.rate.is_some_and(|rate| rate.failed > rate.runs || rate.runs > rate::MAX_RUNS) {
-            return Err(wrong(&format_args!("`rate` must have `failed` ≤ `runs` ≤ {}", rate::MAX_RUNS)));
+            return Err(usage_error(&format_args!(
+                "`rate` must have `failed` ≤ `runs` ≤ {}",
+                rate::MAX_RUNS
+            )));
         }
         if !(1..=threads::MOST).contains(&saved.threads) {
-            return Err(wrong(&format_args!("`threads` must be between 1 and {}", threads::MOST)));
+            return Err(usage_error(&format_args!("`threads` must be between 1 and {}", threads::MOST)));
         }
         Ok(Some(saved))
     }
 
     /// Writes this finding to `finding.json` in the given directory.
-    pub fn write(&self, folder: &Folder) -> Result<(), Refusal> {
+    pub fn write(&self, folder: &Folder) -> Result<(), CliError> {
         Ok(folder.write_json(SavedFinding::FILE, self)?)
     }
 
     /// Stores the engine-specific data that is needed to rerun the case.
-    pub fn set_setup(&mut self, setup: &impl Serialize) -> Result<(), Refusal> {
-        self.setup = serde_json::to_value(setup).map_err(Refusal::broken)?;
+    pub fn set_setup(&mut self, setup: &impl Serialize) -> Result<(), CliError> {
+        self.setup = serde_json::to_value(setup).map_err(CliError::internal)?;
         Ok(())
     }
 
     /// Deserializes the engine-specific data that `set_setup` stored, if there is any.
-    pub fn setup<T: DeserializeOwned>(&self) -> Result<Option<T>, Refusal> {
+    pub fn setup<T: DeserializeOwned>(&self) -> Result<Option<T>, CliError> {
         Option::deserialize(&self.setup)
-            .map_err(|error| Refusal::wrong(format_args!("{}: `setup`: {error}", SavedFinding::FILE)))
+            .map_err(|error| CliError::usage(format_args!("{}: `setup`: {error}", SavedFinding::FILE)))
     }
 
     /// True if the finding's faults are known to be necessary. Earlier releases didn't record this, but they

@@ -14,7 +14,7 @@ use super::doubts::Gap;
 use super::page::page;
 use super::record::{Definition, FILE, Record, version};
 use super::summary::Summary;
-use crate::exit::{Exit, Refusal};
+use crate::exit::{CliError, Exit};
 use crate::flags::writable_file;
 use crate::{Folder, Output};
 
@@ -46,7 +46,7 @@ pub struct MergeArgs {
 }
 
 /// Runs `harness merge`.
-pub fn merge(args: MergeArgs) -> Result<Exit, Refusal> {
+pub fn merge(args: MergeArgs) -> Result<Exit, CliError> {
     let MergeArgs { mut folders, html, mut output } = args;
     // Ignore plain files, because a glob such as `results/*` also matches the reports of an earlier merge.
     if folders.iter().any(|folder| folder.is_dir()) {
@@ -65,19 +65,19 @@ pub fn merge(args: MergeArgs) -> Result<Exit, Refusal> {
     if let Some(html) = html {
         let written = fs::write(&html, page(&summary, &html));
         let written =
-            written.map_err(|error| Refusal::wrong(format_args!("--html {}: {error}", html.display())));
+            written.map_err(|error| CliError::usage(format_args!("--html {}: {error}", html.display())));
         summary.note_written("page", &html, written);
     }
     summary.conclude(&output)
 }
 
 /// Finds all parts in these directories, and combines them into one summary.
-pub(super) fn summarize(folders: &[PathBuf]) -> Result<Summary, Refusal> {
+pub(super) fn summarize(folders: &[PathBuf]) -> Result<Summary, CliError> {
     let mut summary = Summary::default();
     let mut records = Vec::new();
     for folder in folders {
         fs::read_dir(folder)
-            .map_err(|error| Refusal::wrong(format_args!("{}: {error}", folder.display())))?;
+            .map_err(|error| CliError::usage(format_args!("{}: {error}", folder.display())))?;
         find(folder, MAX_DEPTH, &mut records, &mut summary);
     }
     if records.is_empty() {

@@ -41,7 +41,7 @@ use self::record::Record;
 use self::run_list::ListedRun;
 pub use self::seeds::seeds;
 pub use self::summary::Summary;
-use crate::exit::{Exit, Refusal};
+use crate::exit::{CliError, Exit};
 use crate::signals::is_interrupted;
 use crate::{Board, Example, Folder, Outcome, Output, Totals, stamp, threads};
 
@@ -62,7 +62,7 @@ pub trait Engine: Sync {
 
     /// Generates the case for a seed, and runs it. Any run directory must be created in `out`. An error ends
     /// the series.
-    fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, Refusal>;
+    fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, CliError>;
 
     /// Returns the outcome that a run contributes to its series. `None` means that the run was interrupted,
     /// which ends the series and leaves the seed unfinished.
@@ -71,7 +71,7 @@ pub trait Engine: Sync {
     /// Reduces `example`, the failed run that was chosen to illustrate the finding with this signature. Saves
     /// the reduced run in `out`, and updates `example` to match. This is only called for runs that haven't
     /// been saved to a directory yet.
-    fn reduce(&self, _signature: &str, _example: &mut Example, _out: &Path) -> Result<(), Refusal> {
+    fn reduce(&self, _signature: &str, _example: &mut Example, _out: &Path) -> Result<(), CliError> {
         Ok(())
     }
 }
@@ -96,8 +96,8 @@ impl Series {
         out: &Path,
         definition: Definition,
         part: Option<Part>,
-        inputs: &dyn Fn() -> Result<Inputs, Refusal>,
-    ) -> Result<Series, Refusal> {
+        inputs: &dyn Fn() -> Result<Inputs, CliError>,
+    ) -> Result<Series, CliError> {
         let mut series = Series {
             record: Record::new(definition, part.unwrap_or(Part::WHOLE)),
             out: out.to_owned(),
@@ -182,8 +182,8 @@ impl Series {
     pub fn run<E: Engine>(
         &mut self,
         engine: &E,
-        take: &mut dyn FnMut(u64, E::Run) -> Result<ControlFlow<()>, Refusal>,
-    ) -> Result<(), Refusal> {
+        take: &mut dyn FnMut(u64, E::Run) -> Result<ControlFlow<()>, CliError>,
+    ) -> Result<(), CliError> {
         self.run_on(&Board::new(), engine, take)
     }
 
@@ -193,8 +193,8 @@ impl Series {
         &mut self,
         board: &Board,
         engine: &E,
-        take: &mut dyn FnMut(u64, E::Run) -> Result<ControlFlow<()>, Refusal>,
-    ) -> Result<(), Refusal> {
+        take: &mut dyn FnMut(u64, E::Run) -> Result<ControlFlow<()>, CliError>,
+    ) -> Result<(), CliError> {
         if E::IS_PARALLEL {
             board.state(|| self.progress());
         }
@@ -229,7 +229,7 @@ impl Series {
         flow.break_value().unwrap_or(Ok(())).and(saved)
     }
 
-    fn count(&mut self, mut outcome: Outcome) -> Result<(), Refusal> {
+    fn count(&mut self, mut outcome: Outcome) -> Result<(), CliError> {
         outcome.folder = outcome.folder.take().map(|folder| self.recorded_path(&folder));
         let rule = self.record.definition.rule();
         if run_list::has_room(&self.record.listed_runs, &outcome) {
@@ -266,7 +266,7 @@ impl Series {
     }
 
     /// Changes the totals, and saves them.
-    pub fn update(&mut self, change: impl FnOnce(&mut Totals)) -> Result<(), Refusal> {
+    pub fn update(&mut self, change: impl FnOnce(&mut Totals)) -> Result<(), CliError> {
         change(&mut self.record.totals);
         self.save()
     }
@@ -289,7 +289,7 @@ impl Series {
         }
     }
 
-    fn save(&mut self) -> Result<(), Refusal> {
+    fn save(&mut self) -> Result<(), CliError> {
         // `record` stores the elapsed time in whole milliseconds. Carry the remainder over to the next save,
         // so that rounding errors don't add up.
         let millis = u64::try_from(self.saved.elapsed().as_millis()).unwrap_or_default();
@@ -300,7 +300,7 @@ impl Series {
 
     /// Reduces the smallest failing run of each finding, unless that run already has a directory. An
     /// interrupted reduction isn't saved, so it starts over when the part resumes.
-    pub fn reduce_failures(&mut self, engine: &impl Engine) -> Result<(), Refusal> {
+    pub fn reduce_failures(&mut self, engine: &impl Engine) -> Result<(), CliError> {
         for (signature, group) in self.totals().failures.clone() {
             let mut example = group.smallest;
             if example.folder.is_some() {
@@ -356,7 +356,11 @@ impl Series {
 
     /// Prints the results of a part, writes the CI report files, and returns the exit status. If `ended` is
     /// an error, the report files include that error.
-    pub fn conclude_part(mut self, mut ended: Result<(), Refusal>, output: &Output) -> Result<Exit, Refusal> {
+    pub fn conclude_part(
+        mut self,
+        mut ended: Result<(), CliError>,
+        output: &Output,
+    ) -> Result<Exit, CliError> {
         if ended.is_ok() && !is_interrupted() && self.unfinished().is_empty() {
             self.record.is_concluded = true;
             ended = self.save();

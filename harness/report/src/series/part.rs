@@ -8,7 +8,7 @@ use std::{env, fmt};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
-use crate::exit::Refusal;
+use crate::exit::CliError;
 
 /// The environment variable that sets the total number of parts, for schedulers that don't provide it.
 const COUNT: &str = "HARNESS_PARTS";
@@ -93,15 +93,15 @@ impl PartArgs {
 
     /// Returns the part that `--part` or the job scheduler selects. The scheduler is ignored if there is only
     /// one seed.
-    pub fn part(&self, seeds: &Range<u64>) -> Result<Option<Part>, Refusal> {
+    pub fn part(&self, seeds: &Range<u64>) -> Result<Option<Part>, CliError> {
         match self.part.as_deref() {
             None if length(seeds) > 1 => {
-                part_from_scheduler(&|name| env::var(name).ok()).map_err(Refusal::wrong)
+                part_from_scheduler(&|name| env::var(name).ok()).map_err(CliError::usage)
             }
             None | Some("none") => Ok(None),
             Some(text) => Part::try_from(text.to_owned())
                 .map(Some)
-                .map_err(|why| Refusal::wrong(format_args!("--part {text}: {why}"))),
+                .map_err(|why| CliError::usage(format_args!("--part {text}: {why}"))),
         }
     }
 }

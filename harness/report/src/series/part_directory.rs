@@ -13,7 +13,7 @@ use std::time::SystemTime;
 
 use super::part::Part;
 use super::record::{FILE, Record};
-use crate::exit::Refusal;
+use crate::exit::CliError;
 use crate::{Folder, stamp};
 
 /// A part's directory, locked so that only one process can use it at a time.
@@ -23,10 +23,10 @@ pub(super) struct PartDirectory {
 }
 
 impl PartDirectory {
-    pub(super) fn open(out: &Path, part: Part) -> Result<PartDirectory, Refusal> {
+    pub(super) fn open(out: &Path, part: Part) -> Result<PartDirectory, CliError> {
         check_part_count(out, part)?;
         let path = out.join(format!("part-{}-of-{}", part.number, part.count));
-        let failed = |error: io::Error| Refusal::wrong(format_args!("--out: {}: {error}", path.display()));
+        let failed = |error: io::Error| CliError::usage(format_args!("--out: {}: {error}", path.display()));
         Folder::create_output(out).map_err(|error| failed(error.source))?;
         let path = fs::create_dir_all(&path).and_then(|()| path.canonicalize()).map_err(failed)?;
         let lock = File::create(path.join("lock")).map_err(failed)?;
@@ -35,7 +35,7 @@ impl PartDirectory {
         // there we rely on the scheduler not to run a part twice concurrently.
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             let path = path.display();
-            return Err(Refusal::broken(format_args!(
+            return Err(CliError::internal(format_args!(
                 "another process is already running part {part} in {path}"
             )));
         }
@@ -45,7 +45,7 @@ impl PartDirectory {
     /// Returns the record of an interrupted earlier process that tested the same code, and otherwise `new`.
     /// If earlier results are dropped, also returns the reason. Fails if the saved record is unreadable or
     /// belongs to a different series or part.
-    pub(super) fn resume(&self, new: Record) -> Result<(Record, Option<&'static str>), Refusal> {
+    pub(super) fn resume(&self, new: Record) -> Result<(Record, Option<&'static str>), CliError> {
         let why = match Record::read(&self.path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok((new, None)),
             Err(error) => format!("has a {FILE} that cannot be read ({error})"),
@@ -54,13 +54,13 @@ impl PartDirectory {
                 (Some(other), _) => format!("has the results of {other}"),
                 (None, None) => return Ok((old, None)),
                 (None, reason) => {
-                    let failed = |error| Refusal::broken(format_args!("{}: {error}", self.path.display()));
+                    let failed = |error| CliError::internal(format_args!("{}: {error}", self.path.display()));
                     self.archive_reports().map_err(failed)?;
                     return Ok((new, reason));
                 }
             },
         };
-        Err(Refusal::wrong(format_args!(
+        Err(CliError::usage(format_args!(
             "{} {why}: delete it, or choose a different --out",
             self.path.display()
         )))
@@ -80,8 +80,8 @@ impl PartDirectory {
         Ok(())
     }
 
-    pub(super) fn save(&self, record: &Record) -> Result<(), Refusal> {
-        let failed = |error| Refusal::broken(format_args!("{}: {error}", self.path.join(FILE).display()));
+    pub(super) fn save(&self, record: &Record) -> Result<(), CliError> {
+        let failed = |error| CliError::internal(format_args!("{}: {error}", self.path.join(FILE).display()));
         record.write(&self.path).map_err(failed)
     }
 }
@@ -103,13 +103,13 @@ fn reason_to_start_over(old: &Record, new: &Record) -> Option<&'static str> {
 
 /// Fails if `out` contains parts with a different part count. A job array that retries only some tasks is
 /// smaller than the original array, and would split the seeds differently.
-fn check_part_count(out: &Path, part: Part) -> Result<(), Refusal> {
+fn check_part_count(out: &Path, part: Part) -> Result<(), CliError> {
     let count = |entry: io::Result<fs::DirEntry>| {
         entry.ok()?.file_name().to_str()?.strip_prefix("part-")?.split_once("-of-")?.1.parse::<u32>().ok()
     };
     let other = fs::read_dir(out).into_iter().flatten().filter_map(count).find(|count| *count != part.count);
     other.map_or(Ok(()), |count| {
-        Err(Refusal::wrong(format_args!(
+        Err(CliError::usage(format_args!(
             "this is part {part}, but {} has parts of {count}: continue them with --part N/{count} or \
              HARNESS_PARTS={count}, or choose a different --out",
             out.display()

@@ -4,15 +4,15 @@ use std::cmp::Ordering::{Equal, Greater, Less};
 use std::fmt::Display;
 use std::ops::Range;
 
-use crate::exit::Refusal;
+use crate::exit::CliError;
 
 /// Parses `0..100`, or a single seed.
-pub fn seeds(text: &str) -> Result<Range<u64>, Refusal> {
-    let wrong = |why: &dyn Display| Refusal::wrong(format_args!("--seeds {text}: {why}"));
+pub fn seeds(text: &str) -> Result<Range<u64>, CliError> {
+    let usage_error = |why: &dyn Display| CliError::usage(format_args!("--seeds {text}: {why}"));
     let number = |part: &str| {
         part.trim().parse::<u64>().ok().filter(|seed| *seed < u64::MAX).ok_or_else(|| {
             let most = u64::MAX - 1;
-            wrong(&format_args!(
+            usage_error(&format_args!(
                 "`{part}` is not a seed; expected a whole number from 0 to {most}, such as 7, or a range \
                  such as 0..100 (end excluded)"
             ))
@@ -24,8 +24,8 @@ pub fn seeds(text: &str) -> Result<Range<u64>, Refusal> {
     };
     match start.cmp(&end) {
         Less => Ok(start..end),
-        Greater => Err(wrong(&format_args!("the range is backwards; did you mean {end}..{start}?"))),
-        Equal => Err(wrong(&format_args!(
+        Greater => Err(usage_error(&format_args!("the range is backwards; did you mean {end}..{start}?"))),
+        Equal => Err(usage_error(&format_args!(
             "the range is empty, because its end is excluded; for a single seed, use --seeds {start}"
         ))),
     }
@@ -49,11 +49,8 @@ mod tests {
             ("0..99999999999999999999", "`99999999999999999999` is not a seed"),
             ("--json", "`--json` is not a seed"),
         ] {
-            let refusal = seeds(wrong).err();
-            assert!(
-                refusal.as_ref().is_some_and(|refusal| refusal.why().contains(expected)),
-                "{wrong}: {refusal:?}"
-            );
+            let error = seeds(wrong).err();
+            assert!(error.as_ref().is_some_and(|error| error.why().contains(expected)), "{wrong}: {error:?}");
         }
     }
 }

@@ -15,7 +15,7 @@ use super::page::page;
 use super::part::length;
 use super::record::{Definition, Record};
 use super::run_list::{self, ListedRun};
-use crate::exit::{Exit, Refusal};
+use crate::exit::{CliError, Exit};
 use crate::formats::TestCase;
 use crate::results::totals::Note;
 use crate::words::{program, quote};
@@ -43,7 +43,7 @@ pub struct Summary {
     /// The result files and directories, each with its label in the output.
     pub(super) files: Vec<(&'static str, PathBuf)>,
     /// The first error from writing a file that the user requested. The verdict is still printed.
-    error: Option<Refusal>,
+    error: Option<CliError>,
 }
 
 impl Summary {
@@ -114,7 +114,7 @@ impl Summary {
     }
 
     /// Lists the file in the output if it was written, and otherwise records the error.
-    pub(super) fn note_written(&mut self, name: &'static str, path: &Path, written: Result<(), Refusal>) {
+    pub(super) fn note_written(&mut self, name: &'static str, path: &Path, written: Result<(), CliError>) {
         match written {
             Ok(()) => self.name_file(name, path),
             Err(error) => self.error = self.error.take().or(Some(error)),
@@ -136,7 +136,7 @@ impl Summary {
     }
 
     /// Writes the CI report files, prints the summary, and returns the exit status.
-    pub(super) fn conclude(mut self, output: &Output) -> Result<Exit, Refusal> {
+    pub(super) fn conclude(mut self, output: &Output) -> Result<Exit, CliError> {
         match output.reports.write(&self.title(), &self.cases()) {
             Ok(()) => output.reports.files().for_each(|(flag, path)| self.name_file(flag, path)),
             Err(error) => self.error = self.error.take().or(Some(error)),
@@ -147,7 +147,7 @@ impl Summary {
             output.print_summary(&self.details(), &self.terminal())?;
         }
         let verdict = self.verdict();
-        Ok(self.error.map_or(verdict.into(), Refusal::tell))
+        Ok(self.error.map_or(verdict.into(), CliError::print))
     }
 
     /// The verdict.

@@ -17,9 +17,9 @@ struct Recorded(&'static str);
 impl Engine for Recorded {
     type Run = u8;
 
-    fn run(&self, seed: u64, _: &Path) -> Result<u8, Refusal> {
+    fn run(&self, seed: u64, _: &Path) -> Result<u8, CliError> {
         match self.0.as_bytes()[usize::try_from(seed).unwrap()] {
-            b'e' => Err(Refusal::broken("the disk is full")),
+            b'e' => Err(CliError::internal("the disk is full")),
             letter => Ok(letter),
         }
     }
@@ -53,7 +53,7 @@ fn open(out: &Path, engine: &Recorded, rule: Rule, part: Option<Part>) -> Series
 }
 
 /// Runs a series as the real commands do: without `--part`, it stops at the first failure.
-fn run(series: &mut Series, engine: &Recorded) -> Result<(), Refusal> {
+fn run(series: &mut Series, engine: &Recorded) -> Result<(), CliError> {
     let is_part = series.is_part();
     series.run(engine, &mut |_, letter| {
         Ok(if letter == b'f' && !is_part { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })

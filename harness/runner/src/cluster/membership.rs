@@ -39,11 +39,11 @@ impl Cluster {
             None => members.remove(self, node, leader)?,
         };
         let took = since(began);
-        let (member, refused, exits) = match removed {
+        let (member, rejected, exits) = match removed {
             Removed::Yes { member } => (member, None, self.clear_slot(node)?),
             Removed::No { member, why } => (member, Some(why), Vec::new()),
         };
-        Ok((Removal { member, led: leader == Some(node), took, refused }, exits))
+        Ok((Removal { member, led: leader == Some(node), took, rejected }, exits))
     }
 }
 

@@ -67,7 +67,7 @@ impl Cluster {
                 continue;
             }
             let host = self.place.name(node);
-            let why = match self.probes.of(node).refusal().await {
+            let why = match self.probes.of(node).rejection().await {
                 Some(why) => self.place.explain(node, &why),
                 None => format!("it is not ready{}", self.last_answer(node, "ready")),
             };

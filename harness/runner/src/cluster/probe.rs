@@ -139,10 +139,10 @@ impl Probe for Listening {
     }
 
     fn serves(&self) -> BoxFuture<'_, bool> {
-        self.refusal().map(|refusal| refusal.is_none()).boxed()
+        self.rejection().map(|rejection| rejection.is_none()).boxed()
     }
 
-    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+    fn rejection(&self) -> BoxFuture<'_, Option<String>> {
         let limit = self.transport.probe_timeout();
         let connected = timeout(limit, self.transport.connect(self.address));
         let why = connected.map(move |connected| match connected {

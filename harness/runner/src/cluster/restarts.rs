@@ -51,7 +51,7 @@ impl Cluster {
 
     /// Finishes a heal, and adds the result of each restart to the `evidence`.
     pub(crate) fn finish_heal(&mut self, fault: &Fault, evidence: &mut Evidence) -> io::Result<()> {
-        evidence.refusals = self.refusals(&fault.nodes())?;
+        evidence.startup_errors = self.startup_errors(&fault.nodes())?;
         if let Fault::BitFlip { nodes } = fault {
             evidence.flipped_bits = self.flipped_bits_read(nodes)?;
         }

@@ -358,16 +358,16 @@ impl Cluster {
         let Endpoints { client, folder, .. } = &self.members[&node].endpoints;
         let listening = self.place.listening(node);
         let state = if TcpStream::connect(*client).await.is_ok() {
-            let refusal = self.probes.of(node).refusal().await;
-            let refusal = refusal.map(|said| self.layout.secrets.concealed(&said));
-            let refusal = refusal.map_or_else(String::new, |said| format!(" (last probe: {said})"));
+            let rejection = self.probes.of(node).rejection().await;
+            let rejection = rejection.map(|said| self.layout.secrets.concealed(&said));
+            let rejection = rejection.map_or_else(String::new, |said| format!(" (last probe: {said})"));
             let local = listening.iter().filter(|address| address.ip().is_loopback()).join(" ");
             let local = if local.is_empty() {
                 local
             } else {
                 format!(", but other nodes cannot reach it at {local}")
             };
-            format!("accepts connections at {client}{refusal}{local}")
+            format!("accepts connections at {client}{rejection}{local}")
         } else if self.layout.without_port.contains(&node) {
             "does not pass its `ready` check".to_owned()
         } else if listening.is_empty()

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use faulty_disk::Disk;
 use nemesis::{
     ClockReading, ConnectionCounts, DiskCounts, DiskFault, FlippedBit, Joining, Link, LinkConditions,
-    LinkCounts, Loss, NodeId, Nodes, PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal, Removal,
-    Sever, Skew, Target,
+    LinkCounts, Loss, NodeId, Nodes, PacketCounts, ProcessExit, ProcessStart, ProcessState, Removal, Sever,
+    Skew, StartupError, Target,
 };
 use nemesis_net::process::{Ending, describe};
 
@@ -119,8 +119,8 @@ impl Target for Cluster {
         Ok(births)
     }
 
-    fn refusals(&mut self, nodes: &Nodes) -> io::Result<Vec<Refusal>> {
-        Ok(self.refused_starts(nodes))
+    fn startup_errors(&mut self, nodes: &Nodes) -> io::Result<Vec<StartupError>> {
+        Ok(self.failed_starts(nodes))
     }
 
     fn cut_power(&mut self, nodes: &Nodes) -> io::Result<(Vec<ProcessExit>, BTreeMap<NodeId, Loss>)> {

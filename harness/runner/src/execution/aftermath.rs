@@ -47,7 +47,8 @@ impl Aftermath {
                 }
                 // Skip the nodes that detected the flip immediately, because the heal has already repaired
                 // them.
-                let detected: Nodes = healed.refusals.iter().map(|refusal| refusal.node).collect();
+                let detected: Nodes =
+                    healed.startup_errors.iter().map(|startup_error| startup_error.node).collect();
                 let nodes = nodes - &detected;
                 self.restartable.extend(&nodes);
                 self.flips.push(Flip { began, nodes, injected, healed });
@@ -81,7 +82,7 @@ impl Aftermath {
         for flip in &mut self.flips {
             let read = cluster.flips_that_were_read(&(&flip.nodes - faulty));
             let detections = exits.iter().filter(|exit| read.contains_key(&exit.node));
-            flip.healed.refusals.extend(detections.cloned());
+            flip.healed.startup_errors.extend(detections.cloned());
             flip.healed.flipped_bits.extend(read);
             flip.nodes.retain(|node| !exited.contains(node));
             if let Some(injected) = faults.iter_mut().rfind(|injected| injected.began == flip.began) {

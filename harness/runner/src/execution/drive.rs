@@ -467,8 +467,8 @@ mod tests {
             let of_one: Vec<_> = history.attempts.iter().filter(|one| one.process == Process(0)).collect();
             of_one[1].invoked.time - of_one[0].completed.unwrap().time
         };
-        let (refused, _) = asked(Op::Cas { from: 1, to: 2 }, 8).await;
-        assert!(Duration::from_nanos(gap(&refused)) >= FIRST_REST);
+        let (rejected, _) = asked(Op::Cas { from: 1, to: 2 }, 8).await;
+        assert!(Duration::from_nanos(gap(&rejected)) >= FIRST_REST);
         // Ops go to the lowest free process, four at a time. Without backoff, process 0 gets its next op
         // immediately.
         let (answered, seen) = asked(Op::Read, 8).await;

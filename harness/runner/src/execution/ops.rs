@@ -304,9 +304,9 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         // `info` above, in which case the operation doesn't count as a conflict or a rejection.
         let has_failed = matches!(outcome, Outcome::Fail(_));
         let is_conflict = has_failed && has_conflict;
-        let is_refused = match &outcome {
-            Outcome::Ok(ret) => op.is_write() && op.is_refused(ret),
-            _ => has_failed && cause == Some(Cause::Refusal),
+        let is_rejected = match &outcome {
+            Outcome::Ok(ret) => op.is_write() && op.is_rejected(ret),
+            _ => has_failed && cause == Some(Cause::Rejection),
         };
         if let Some(Cause::Doubt(why)) = &cause {
             self.recorder
@@ -318,7 +318,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         let meaning = Meaning {
             is_write: op.is_write(),
             is_read: op.is_read(),
-            is_refused,
+            is_rejected,
             is_conflict,
             is_late_success,
         };

@@ -132,7 +132,7 @@ pub(crate) struct Meaning {
     pub(crate) is_write: bool,
     pub(crate) is_read: bool,
     /// True if the system rejected the op because of the current data.
-    pub(crate) is_refused: bool,
+    pub(crate) is_rejected: bool,
     /// True if the op failed because of a conflict with a concurrent op.
     pub(crate) is_conflict: bool,
     /// True if the client reported a success, but the workload recorded `info` because it came too late.
@@ -406,10 +406,10 @@ impl Recorder {
 
 impl Inner {
     fn log(&mut self, open: &Open, seen: &PlainLine, meaning: Meaning, original_error: Option<&str>) {
-        let Meaning { is_write, is_read, is_refused, is_conflict, is_late_success } = meaning;
+        let Meaning { is_write, is_read, is_rejected, is_conflict, is_late_success } = meaning;
         let (answer, error) = match &seen.kind {
-            Kind::Fail(why) if is_refused => (Answer::Refusal, Some(why.as_str())),
-            _ if is_refused => (Answer::Refusal, None),
+            Kind::Fail(why) if is_rejected => (Answer::Rejection, Some(why.as_str())),
+            _ if is_rejected => (Answer::Rejection, None),
             Kind::Ok(_) | Kind::Invoke(_) => (Answer::Success, None),
             Kind::Fail(why) => (Answer::Failure(Reason::of(why)), Some(why.as_str())),
             Kind::Info(why) => (Answer::Unknown, Some(why.as_str())),

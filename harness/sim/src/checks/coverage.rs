@@ -43,7 +43,8 @@ pub struct Coverage {
     /// Torn writes that a node found and truncated at startup.
     pub torn_tails: u64,
     /// The number of times that a node failed to start because it detected disk corruption.
-    pub refusals: u64,
+    #[serde(rename = "refusals")]
+    pub startup_errors: u64,
     /// Nodes that halted themselves.
     pub(crate) halts: u64,
     /// Node restarts.
@@ -122,7 +123,7 @@ impl Coverage {
             self.leader_changes,
             self.truncations,
             self.torn_tails,
-            self.refusals,
+            self.startup_errors,
             self.halts,
             self.restarts,
             self.repeated_power_cuts,

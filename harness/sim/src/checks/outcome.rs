@@ -350,11 +350,11 @@ mod tests {
         assert_ne!(failed("7 is too much (log.rs:12)"), failed("7 is too much (log.rs:13)"));
         assert_eq!(RunOutcome::InvalidResponse("no key 7".to_owned()).group(), "history: invalid response");
         let node = NodeId(1);
-        let refused =
+        let rejected =
             |why: &str| RunOutcome::Broken(Breach::RefusedToStart { node, why: why.to_owned() }).reason();
-        assert_eq!(refused("a gap"), refused("a checksum"));
+        assert_eq!(rejected("a gap"), rejected("a checksum"));
         assert_ne!(
-            refused("a gap"),
+            rejected("a gap"),
             RunOutcome::Broken(Breach::Diverged { node, why: "a gap".to_owned() }).reason()
         );
     }

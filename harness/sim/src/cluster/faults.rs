@@ -13,7 +13,7 @@ use std::io;
 use nemesis::fault::DiskFault;
 use nemesis::fault::evidence::{
     ClockReading, DiskCounts, FlippedBit, LinkCounts, Loss, Offsets, PacketCounts, ProcessExit, ProcessStart,
-    ProcessState, Refusal,
+    ProcessState, StartupError,
 };
 use nemesis::{Link, LinkConditions, NodeId, Nodes, Pace, Sever, Skew, Target};
 use rand::RngExt;
@@ -53,7 +53,7 @@ impl<M: Machine> SimCluster<M> {
         let killed = node.is_alive();
         let status = match &node.state {
             NodeState::Halted(_) => "exit 3",
-            NodeState::Refused(_) => "exit 1",
+            NodeState::FailedToStart(_) => "exit 1",
             _ => status,
         };
         if killed {
@@ -135,7 +135,7 @@ impl<M: Machine> Target for SimCluster<M> {
             self.schedule_frames(*link, frames);
             let bytes = (cut_counts.held + of_frames.held) * MESSAGE;
             let kept = LinkCounts {
-                refused: cut_counts.refused + of_frames.refused,
+                rejected: cut_counts.rejected + of_frames.rejected,
                 held: u64::from(bytes > 0),
                 bytes,
                 ..LinkCounts::default()
@@ -213,7 +213,7 @@ impl<M: Machine> Target for SimCluster<M> {
             let state = match self.node(*id).state {
                 NodeState::Running => 'S',
                 NodeState::Paused => ProcessState::STOPPED,
-                NodeState::Down | NodeState::Halted(_) | NodeState::Refused(_) | NodeState::Vacant => {
+                NodeState::Down | NodeState::Halted(_) | NodeState::FailedToStart(_) | NodeState::Vacant => {
                     return None;
                 }
             };
@@ -229,9 +229,9 @@ impl<M: Machine> Target for SimCluster<M> {
         self.states(nodes)
     }
 
-    fn refusals(&mut self, nodes: &Nodes) -> io::Result<Vec<Refusal>> {
+    fn startup_errors(&mut self, nodes: &Nodes) -> io::Result<Vec<StartupError>> {
         let said = |id: &NodeId| match &self.node(*id).state {
-            NodeState::Refused(words) => Some(Refusal { node: *id, words: words.clone() }),
+            NodeState::FailedToStart(words) => Some(StartupError { node: *id, words: words.clone() }),
             _ => None,
         };
         Ok(nodes.iter().filter_map(said).collect())
@@ -358,7 +358,7 @@ impl<M: Machine> Target for SimCluster<M> {
             let ends = matches!(disk_fault, DiskFault::Full | DiskFault::FailedSync);
             let is_spared = ends && !self.can_end(*id);
             let node = self.node_mut(*id);
-            node.disk_counts = (node.disk.slowed(), node.disk.refused());
+            node.disk_counts = (node.disk.slowed(), node.disk.rejected());
             if is_spared {
                 continue;
             }
@@ -394,11 +394,11 @@ impl<M: Machine> Target for SimCluster<M> {
             }
             let node = self.node(*id);
             let slowed = node.disk.slowed() - node.disk_counts.0;
-            let refused = node.disk.refused() - node.disk_counts.1;
+            let rejected = node.disk.rejected() - node.disk_counts.1;
             let disk_counts = match disk_fault {
                 DiskFault::Slow(_) => DiskCounts { slowed, ..DiskCounts::default() },
                 DiskFault::Full | DiskFault::FailedSync => {
-                    DiskCounts { errors: refused, ..DiskCounts::default() }
+                    DiskCounts { errors: rejected, ..DiskCounts::default() }
                 }
             };
             counts.insert(*id, disk_counts);

@@ -669,7 +669,7 @@ impl<M: Machine> SimCluster<M> {
         let wrong = match why {
             Halt::Diverged(_) => true,
             Halt::Removed => !self.members.1.removed(id),
-            Halt::Disk(_) => node.disk.refused() == node.refused_at_start,
+            Halt::Disk(_) => node.disk.rejected() == node.rejected_at_start,
             Halt::Snapshot(_) => !node.damaged,
         };
         if wrong {

@@ -50,7 +50,7 @@ pub struct LinkDelay {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct CutCounts {
     pub(crate) held: u64,
-    pub(crate) refused: u64,
+    pub(crate) rejected: u64,
 }
 
 /// How many messages a packet fault has affected on a link.
@@ -414,7 +414,7 @@ impl<L> Wire<L> {
     /// Holds back or drops a message on a partitioned link, depending on the kind of partition.
     fn hold_or_drop(&mut self, number: u64, parcel: L) {
         if self.cut == Some(Sever::Cut) {
-            self.cut_counts.refused += 1;
+            self.cut_counts.rejected += 1;
             return;
         }
         self.cut_counts.held += 1;
@@ -600,7 +600,7 @@ mod tests {
                 assert_eq!(network.send(50, link(1, 2), message(1, 2, term)), Arrivals::default());
             }
             let (released, cut_counts) = network.heal_partition(60, link(1, 2));
-            assert_eq!(cut_counts, CutCounts { held: 5, refused: 0 });
+            assert_eq!(cut_counts, CutCounts { held: 5, rejected: 0 });
             in_flight.extend(released);
             in_flight.push(network.send(61, link(1, 2), message(1, 2, 6)).first.unwrap());
             assert_eq!(arriving_terms(&mut network, 1, 2, in_flight), [0, 1, 2, 3, 4, 5, 6]);
@@ -615,7 +615,7 @@ mod tests {
         network.send(0, link(1, 2), message(1, 2, 0));
         network.partition(&[link(1, 2)].into(), Sever::Cut);
         network.send(0, link(1, 2), message(1, 2, 1));
-        assert_eq!(network.heal_partition(0, link(1, 2)).1, CutCounts { held: 0, refused: 1 });
+        assert_eq!(network.heal_partition(0, link(1, 2)).1, CutCounts { held: 0, rejected: 1 });
         assert_eq!(
             network.set_conditions(link(1, 2), None),
             PacketStats { lost: 1, ..PacketStats::default() }

@@ -24,7 +24,7 @@ pub(crate) enum NodeState {
     /// The process halted itself for the given reason.
     Halted(String),
     /// The process failed to start with this error, because its disk is corrupt.
-    Refused(String),
+    FailedToStart(String),
     /// The member was removed and its machine switched off. A new member may take over its address.
     Vacant,
 }
@@ -74,7 +74,7 @@ pub(crate) struct Node<M: Machine> {
     /// The duration of one event loop iteration, in nanoseconds.
     pub(crate) turn: u64,
     /// The count of failed disk requests when the current process started.
-    pub(crate) refused_at_start: u64,
+    pub(crate) rejected_at_start: u64,
     /// The time at which the latest event loop iteration ends.
     pub(crate) busy_until: u64,
     /// The time of the next scheduled event loop iteration.
@@ -107,7 +107,7 @@ impl<M: Machine> Node<M> {
             inbox: Vec::new(),
             timers: Timers { deadlines: Vec::new(), rng },
             turn: 0,
-            refused_at_start: 0,
+            rejected_at_start: 0,
             busy_until: 0,
             turn_at: None,
         }

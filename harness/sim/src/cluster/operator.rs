@@ -195,7 +195,7 @@ impl Operator {
 
     /// True if the node at index `at` failed to start because its disk is corrupt.
     fn has_lost_disk<M: Machine>(cluster: &SimCluster<M>, at: usize) -> bool {
-        matches!(cluster.nodes[at].state, NodeState::Refused(_))
+        matches!(cluster.nodes[at].state, NodeState::FailedToStart(_))
     }
 
     fn todo<M: Machine>(&mut self, cluster: &SimCluster<M>) -> Option<Todo<M::Query>> {
@@ -368,7 +368,7 @@ impl Operator {
 
     /// Handles a call that couldn't connect to its node. Returns false if the call wasn't made by the
     /// operator.
-    pub(crate) fn on_refused(&mut self, call: CallId) -> bool {
+    pub(crate) fn on_rejected(&mut self, call: CallId) -> bool {
         let is_own = call.0 >= FIRST_CALL;
         if is_own {
             self.pending = self.pending.take_if(|pending| pending.call != call);

@@ -63,7 +63,7 @@ impl<M: Machine> SimCluster<M> {
                 true
             }
             Err(error) => {
-                self.on_refused_start(index, &error);
+                self.on_failed_start(index, &error);
                 false
             }
         }
@@ -82,7 +82,7 @@ impl<M: Machine> SimCluster<M> {
             let id = node.id;
             node.clock = node.clock.restarted(self.now);
             node.boot += 1;
-            node.refused_at_start = node.disk.refused();
+            node.rejected_at_start = node.disk.rejected();
             let now = node.clock.read(self.now);
             let disk = node.disk.clone();
             if let Some(calls) = power_cut_again {
@@ -133,7 +133,7 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    fn on_refused_start(&mut self, index: usize, error: &OpenError) {
+    fn on_failed_start(&mut self, index: usize, error: &OpenError) {
         if self.nodes[index].disk.is_cut() {
             return self.power_fails(index);
         }
@@ -143,8 +143,8 @@ impl<M: Machine> SimCluster<M> {
         self.trace_line(|| format!("{id} does not start: {said}"));
         let node = &mut self.nodes[index];
         let disk = matches!(error, OpenError::Log(wal::OpenError::Disk(_)));
-        node.state = if disk { NodeState::Down } else { NodeState::Refused(said.clone()) };
-        self.coverage.refusals += u64::from(!disk);
+        node.state = if disk { NodeState::Down } else { NodeState::FailedToStart(said.clone()) };
+        self.coverage.startup_errors += u64::from(!disk);
         if !disk && !node.damaged {
             self.breach.get_or_insert(Breach::RefusedToStart { node: id, why: said });
         }
@@ -283,7 +283,7 @@ impl<M: Machine> SimCluster<M> {
 
     /// The members whose disks are not known to be damaged.
     pub(crate) fn sound_members(&self) -> BTreeSet<NodeId> {
-        let gone = |node: &&Node<M>| matches!(node.state, NodeState::Vacant | NodeState::Refused(_));
+        let gone = |node: &&Node<M>| matches!(node.state, NodeState::Vacant | NodeState::FailedToStart(_));
         self.nodes.iter().filter(|node| !gone(node) && !node.damaged).map(|node| node.id).collect()
     }
 

@@ -543,7 +543,7 @@ impl<'a, M: Machine> Run<'a, M> {
         if self.open_tasks() > 0 {
             return false;
         }
-        let excused = |node: &Node<M>| node.damaged && matches!(node.state, NodeState::Refused(_));
+        let excused = |node: &Node<M>| node.damaged && matches!(node.state, NodeState::FailedToStart(_));
         self.cluster.nodes.iter().all(|node| node.replica.is_some() || excused(node))
     }
 
@@ -594,7 +594,7 @@ impl<'a, M: Machine> Run<'a, M> {
                 }
             }
             Notice::Refused(call) => {
-                if !self.operator.as_mut().is_some_and(|operator| operator.on_refused(call)) {
+                if !self.operator.as_mut().is_some_and(|operator| operator.on_rejected(call)) {
                     self.clients.receive(cluster, call, Response::Refused);
                 }
             }
@@ -698,7 +698,7 @@ impl<'a, M: Machine> Run<'a, M> {
 
     /// Determines why the cluster is stuck.
     fn missing(&self) -> Missing {
-        let ended = |node: &Node<M>| matches!(node.state, NodeState::Halted(_) | NodeState::Refused(_));
+        let ended = |node: &Node<M>| matches!(node.state, NodeState::Halted(_) | NodeState::FailedToStart(_));
         if self.cluster.leader().is_none() {
             Missing::Leader
         } else if self.cluster.nodes.iter().any(ended) {
@@ -719,7 +719,7 @@ impl<'a, M: Machine> Run<'a, M> {
         let unanswered_reads = self.clients.ops.history().given_up();
         let nodes = self.cluster.nodes.iter().map(|node| match (&node.replica, &node.state) {
             (Some(replica), _) => format!("{} applied={}", replica.raft(), replica.status().applied),
-            (None, NodeState::Refused(why)) => format!("{} failed to start: {why}", node.id),
+            (None, NodeState::FailedToStart(why)) => format!("{} failed to start: {why}", node.id),
             (None, NodeState::Halted(why)) => format!("{} halted: {why}", node.id),
             (None, _) => format!("{} is down", node.id),
         });

@@ -131,10 +131,10 @@ impl<M: Machine> Run<'_, M> {
 }
 
 impl Replacement {
-    fn removal(&self, now: u64, refused: Option<String>) -> Evidence {
+    fn removal(&self, now: u64, rejected: Option<String>) -> Evidence {
         let (member, led) = (self.member.to_string(), self.led);
         let took = Span(now - self.active.began);
-        let removal = Removal { member, led, took, refused };
+        let removal = Removal { member, led, took, rejected };
         Evidence { removals: [(self.slot, removal)].into(), ..Evidence::default() }
     }
 }

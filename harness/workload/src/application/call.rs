@@ -136,7 +136,7 @@ impl Operation for Call {
     }
 
     /// Always false, because the harness can't tell whether a user-defined result is a rejection.
-    fn is_refused(&self, _: &Value) -> bool {
+    fn is_rejected(&self, _: &Value) -> bool {
         false
     }
 }

@@ -118,7 +118,7 @@ impl Checker<Call, Value> for UserModel {
                 return Assessment::new(Verdict::Invalid { witness }, vec![remark]);
             }
             (_, Some(why)) => Caveat::Unchecked(format!("the model failed: {why}")),
-            (Err(unclear), None) => Caveat::Unfit(unclear),
+            (Err(unclear), None) => Caveat::Uncheckable(unclear),
         };
         let mut assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
         assessment.caveat = Some(caveat);

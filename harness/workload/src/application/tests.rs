@@ -313,7 +313,7 @@ fn op_with_results_in_both_fields_is_ambiguous() {
     let joins = ["0 join 5 -> ok 5", "0 join 1 -> ok 1"];
     let asks = [r#"0 position 5 -> ok 5 "result":0"#, "0 position 5 -> ok 0", "0 position 1 -> ok 1"];
     let found = assess_list(&[&joins[..], &asks].concat());
-    assert!(matches!(found.caveat, Some(Caveat::Unfit(why)) if why.contains("position (index 9)")));
+    assert!(matches!(found.caveat, Some(Caveat::Uncheckable(why)) if why.contains("position (index 9)")));
 }
 
 #[test]

@@ -55,14 +55,14 @@ impl Checker<Op, Ret> for LeasesEndOnTime {
 /// Finds a lock that stayed held for too long in the final phase. The witness is two denied acquires, between
 /// which no client can have taken the lock.
 fn never_freed(history: &History<Op, Ret>, lease: Duration) -> Option<Witness> {
-    let mut first_refusals: BTreeMap<Option<&Key>, &Attempt<Op, Ret>> = BTreeMap::new();
+    let mut first_rejections: BTreeMap<Option<&Key>, &Attempt<Op, Ret>> = BTreeMap::new();
     for attempt in history.attempts.iter().filter(|attempt| !attempt.failed()) {
         let (Op::Acquire(number), key) = (attempt.op, attempt.key.as_ref()) else { continue };
         if Claim::of(number).purpose != Purpose::TakeAtEnd || attempt.ret() != Some(&Ret::Refused) {
-            first_refusals.remove(&key);
+            first_rejections.remove(&key);
             continue;
         }
-        let first = *first_refusals.entry(key).or_insert(attempt);
+        let first = *first_rejections.entry(key).or_insert(attempt);
         let waited = Duration::from_nanos(attempt.invoked.time.saturating_sub(first.invoked.time));
         if waited >= EXPIRY_FACTOR * lease {
             let sentence = format!(
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     const DONE: Kind<Op, Ret> = Kind::Ok(Ret::Done);
-    const REFUSED: Kind<Op, Ret> = Kind::Ok(Ret::Refused);
+    const REJECTED: Kind<Op, Ret> = Kind::Ok(Ret::Refused);
 
     /// Checks a history of acquires, each given as (time in milliseconds, process, purpose, outcome). The
     /// process is also used as the hold ID.
@@ -116,7 +116,7 @@ mod tests {
                 ])
             };
             assert!(taken_at(3100, DONE).contains("process 1 still held"));
-            assert_eq!(taken_at(3100, REFUSED), "valid");
+            assert_eq!(taken_at(3100, REJECTED), "valid");
             assert!(taken_at(5800, DONE).contains("process 1 still held"));
             assert_eq!(taken_at(5900, DONE), "valid");
         }
@@ -124,18 +124,18 @@ mod tests {
 
     #[test]
     fn lock_must_become_free_at_the_end() {
-        let refused_until = |millis, purpose, between| {
+        let rejected_until = |millis, purpose, between| {
             let taken = (0, 1, Purpose::Take, DONE);
             verdict(&[
                 taken,
-                (1000, 2, purpose, REFUSED),
+                (1000, 2, purpose, REJECTED),
                 (9000, 3, purpose, between),
-                (millis, 2, purpose, REFUSED),
+                (millis, 2, purpose, REJECTED),
             ])
         };
-        assert!(refused_until(16_000, Purpose::TakeAtEnd, REFUSED).contains("was refused for 15 s"));
-        assert_eq!(refused_until(15_900, Purpose::TakeAtEnd, REFUSED), "valid");
-        assert_eq!(refused_until(16_000, Purpose::Take, REFUSED), "valid", "faults can restart the time");
-        assert_eq!(refused_until(16_000, Purpose::TakeAtEnd, Kind::Info(String::new())), "valid");
+        assert!(rejected_until(16_000, Purpose::TakeAtEnd, REJECTED).contains("was refused for 15 s"));
+        assert_eq!(rejected_until(15_900, Purpose::TakeAtEnd, REJECTED), "valid");
+        assert_eq!(rejected_until(16_000, Purpose::Take, REJECTED), "valid", "faults can restart the time");
+        assert_eq!(rejected_until(16_000, Purpose::TakeAtEnd, Kind::Info(String::new())), "valid");
     }
 }

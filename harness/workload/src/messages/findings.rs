@@ -105,7 +105,7 @@ pub(crate) struct Findings {
     pub(crate) lost_sends: BTreeSet<usize>,
     pub(crate) fates: Fates,
     /// Why the history cannot be checked at all.
-    pub(crate) unfit: Option<String>,
+    pub(crate) uncheckable_reason: Option<String>,
 }
 
 impl Findings {
@@ -162,8 +162,8 @@ impl Findings {
         rule: impl Fn(Anomaly) -> (Ruling, Option<&'static str>),
     ) -> Assessment {
         let mut assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
-        if let Some(why) = self.unfit {
-            assessment.caveat = Some(Caveat::Unfit(why));
+        if let Some(why) = self.uncheckable_reason {
+            assessment.caveat = Some(Caveat::Uncheckable(why));
             return assessment;
         }
         // Find the anomaly that decides the verdict. Its example is shown as the verdict's reason, so it is

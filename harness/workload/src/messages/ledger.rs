@@ -95,7 +95,7 @@ impl<'a, O: Operation> Ledger<'a, O> {
                 let (first, second) = (named(&self.attempts[earlier]), named(&self.attempts[op]));
                 let why =
                     format!("each message must be sent once, but {first} and {second} both send {message}");
-                findings.unfit.get_or_insert(why);
+                findings.uncheckable_reason.get_or_insert(why);
             }
             None => self.entries[entry].send = Some(op),
         }

@@ -45,8 +45,8 @@ impl Drain {
         let may_hold_messages = matches!(outcome, Outcome::Ok(Ret::Enqueued(_) | Ret::Delivered { .. }))
             || op.may_have_returned(outcome);
         let serves = self.nodes.get(&node).is_some_and(|node| node.serves);
-        let is_refusal = !serves && lasted.end.saturating_sub(lasted.start) < MIN_TIMEOUT;
-        if may_hold_messages || (op.may_have_taken(outcome) && !is_refusal) {
+        let is_rejection = !serves && lasted.end.saturating_sub(lasted.start) < MIN_TIMEOUT;
+        if may_hold_messages || (op.may_have_taken(outcome) && !is_rejection) {
             self.nodes.values_mut().for_each(|node| node.empty = None);
         }
         if !matches!(op, Op::Dequeue(_)) {

@@ -211,7 +211,7 @@ impl Operation for Op {
         matches!(self, Op::Dequeue(_) | Op::Drain)
     }
 
-    fn is_refused(&self, _: &Ret) -> bool {
+    fn is_rejected(&self, _: &Ret) -> bool {
         false
     }
 }

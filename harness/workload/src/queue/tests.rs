@@ -107,7 +107,7 @@ fn verdict(queue: Queue, history: &History<Op, Ret>) -> String {
     let assessment = queue.assess(history, &Budget::default());
     match (assessment.verdict, assessment.caveat) {
         (Verdict::Invalid { witness }, _) => witness.sentence.split(':').next().unwrap().to_owned(),
-        (_, Some(Caveat::Unfit(_))) => "unfit".to_owned(),
+        (_, Some(Caveat::Uncheckable(_))) => "unfit".to_owned(),
         (_, Some(_)) => "unknown".to_owned(),
         (_, None) => "valid".to_owned(),
     }

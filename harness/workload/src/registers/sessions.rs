@@ -68,7 +68,7 @@ impl Checker<Op, Ret> for Sessions {
                     violations.extend(versions.constrain(steps, *self).or_else(|| versions.cycle()));
                     compared += versions.compared;
                 }
-                Err(why) => assessment.caveat = Some(Caveat::Unfit(why)),
+                Err(why) => assessment.caveat = Some(Caveat::Uncheckable(why)),
             }
         }
 

@@ -188,7 +188,7 @@ impl Operation for Op {
         self.name() == "poll"
     }
 
-    fn is_refused(&self, _: &Ret) -> bool {
+    fn is_rejected(&self, _: &Ret) -> bool {
         false
     }
 }

@@ -96,12 +96,12 @@ fn info() -> Outcome<()> {
 
 #[test]
 fn backoff_grows_with_each_failure_and_resets_on_success() {
-    for refused in [fail(), info()] {
+    for rejected in [fail(), info()] {
         let mut driver = Driver::new(1, 3, Numbers::of(100));
         let mut backoffs = Vec::new();
         for _ in 0..7 {
             let (process, _) = driver.ask().unwrap();
-            driver.end(process, refused.clone());
+            driver.end(process, rejected.clone());
             let Turn::Wait { until: Some(until) } = driver.slots.next(driver.now) else {
                 panic!("a backoff")
             };
@@ -111,7 +111,7 @@ fn backoff_grows_with_each_failure_and_resets_on_success() {
         assert_eq!(
             backoffs,
             [50, 100, 200, 400, 500, 500, 500],
-            "also for a new process in the slot: {refused:?}"
+            "also for a new process in the slot: {rejected:?}"
         );
         let (process, _) = driver.ask().unwrap();
         driver.end(process, ok());
@@ -211,10 +211,10 @@ proptest! {
             if matches!(outcome, Outcome::Info(_)) {
                 retired.insert(process);
             }
-            let refusals = backoffs.get(&slot).map_or(0, |backoff| backoff.1);
-            let refusals = if outcome == ok() { 0 } else { refusals + 1 };
-            let backoff = if refusals == 0 { 0 } else { (50 << (refusals - 1).min(4)).min(500) };
-            backoffs.insert(slot, (driver.now + backoff * MILLISECOND, refusals));
+            let rejections = backoffs.get(&slot).map_or(0, |backoff| backoff.1);
+            let rejections = if outcome == ok() { 0 } else { rejections + 1 };
+            let backoff = if rejections == 0 { 0 } else { (50 << (rejections - 1).min(4)).min(500) };
+            backoffs.insert(slot, (driver.now + backoff * MILLISECOND, rejections));
             driver.end(process, outcome);
         }
         // Process numbers that differ by the number of slots must map to the same slot.

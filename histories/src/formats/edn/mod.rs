@@ -274,9 +274,9 @@ mod tests {
 
     #[test]
     fn edn_error_has_its_position() {
-        let refused = |text: &str| Edn::read_all(text).unwrap_err();
+        let rejected = |text: &str| Edn::read_all(text).unwrap_err();
         for text in ["[1", "{:a 1", "{:a", "\"x", "\"x\\", "[", "#", "#tag", "#_", "\\", "#{1", "(1 2"] {
-            assert_eq!(refused(text).why, NotEdn::Ends, "{text}");
+            assert_eq!(rejected(text).why, NotEdn::Ends, "{text}");
         }
         for (text, what, at) in [
             ("1 ]", "]", 2),
@@ -291,10 +291,10 @@ mod tests {
             ("\\word", "\\word", 0),
         ] {
             let expected = EdnError { at, why: NotEdn::Unexpected(what.to_owned()) };
-            assert_eq!(refused(text), expected, "{text}");
+            assert_eq!(rejected(text), expected, "{text}");
         }
-        assert_eq!(refused(&"[".repeat(100_000)).why, NotEdn::TooDeep);
-        assert_eq!(refused(&"#a ".repeat(100_000)).why, NotEdn::TooDeep);
-        assert_eq!(refused(&"#_".repeat(100_000)).why, NotEdn::TooDeep);
+        assert_eq!(rejected(&"[".repeat(100_000)).why, NotEdn::TooDeep);
+        assert_eq!(rejected(&"#a ".repeat(100_000)).why, NotEdn::TooDeep);
+        assert_eq!(rejected(&"#_".repeat(100_000)).why, NotEdn::TooDeep);
     }
 }

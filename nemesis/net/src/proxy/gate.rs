@@ -34,11 +34,11 @@ pub(super) struct GateState {
     pub(super) cuts: u64,
 }
 
-/// A link's traffic counters and shared settings. `refused`, `held` and `bytes` count blocked traffic, and
+/// A link's traffic counters and shared settings. `rejected`, `held` and `bytes` count blocked traffic, and
 /// restart each time the link is cut.
 #[derive(Debug, Default)]
 pub(super) struct Counters {
-    pub(super) refused: AtomicU64,
+    pub(super) rejected: AtomicU64,
     pub(super) held: AtomicU64,
     pub(super) bytes: AtomicU64,
     /// The number of open connections.
@@ -120,8 +120,8 @@ impl Drop for HeldBytes {
 impl Counters {
     fn read(&self) -> LinkCounts {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let (refused, held, bytes) = (get(&self.refused), get(&self.held), get(&self.bytes));
-        LinkCounts { refused, held, bytes, strangers: 0 }
+        let (rejected, held, bytes) = (get(&self.rejected), get(&self.held), get(&self.bytes));
+        LinkCounts { rejected, held, bytes, strangers: 0 }
     }
 
     pub(super) fn count_disturbed(&self, passing: &Passing) {
@@ -233,11 +233,11 @@ impl LinkGate {
     pub fn partition(&self, how: Sever) {
         self.gate.send_modify(|gate| {
             let alive = self.counters.alive.load(Ordering::Relaxed);
-            let (refused, held) = match how {
+            let (rejected, held) = match how {
                 Sever::Hold => (0, alive),
                 Sever::Cut => (alive, 0),
             };
-            self.counters.refused.store(refused, Ordering::Relaxed);
+            self.counters.rejected.store(rejected, Ordering::Relaxed);
             self.counters.held.store(held, Ordering::Relaxed);
             self.counters.bytes.store(0, Ordering::Relaxed);
             gate.cuts += u64::from(how == Sever::Cut);
@@ -287,7 +287,7 @@ impl LinkEntry {
     pub(super) fn admit(&self, client: &TcpStream) -> Option<(Connection, OpenConnection)> {
         let gate = self.gate.borrow(); // Holding this read lock blocks `partition` and `heal_partition`.
         if gate.state == State::Partitioned(Sever::Cut) {
-            count(&self.counters.refused, 1);
+            count(&self.counters.rejected, 1);
             reset(client);
             return None;
         }

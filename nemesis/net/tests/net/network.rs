@@ -169,7 +169,7 @@ async fn held_link_delivers_in_order_after_the_heal() {
 
     old.write_all(b"second").await.unwrap();
     let kept = network.heal_partition(&only(N1_TO_N2)).unwrap()[&N1_TO_N2];
-    assert_eq!((kept.refused, kept.held), (0, 2));
+    assert_eq!((kept.rejected, kept.held), (0, 2));
     let (read, first_words) = (b"first ".len() as u64, b"elsewhere".len() as u64);
     assert_eq!(kept.bytes, read + first_words, "what comes after the first read waits in the kernel");
     receives(&mut old, b"first second").await;
@@ -204,7 +204,7 @@ async fn cut_link_resets_connections_in_one_direction() {
     echoes(&mut back, b"still here").await;
 
     let kept = network.heal_partition(&only(N1_TO_N2)).unwrap()[&N1_TO_N2];
-    assert_eq!((kept.refused, kept.held, kept.bytes), (2, 0, 0));
+    assert_eq!((kept.rejected, kept.held, kept.bytes), (2, 0, 0));
     let mut again = connect(&network, N1_TO_N2).await;
     echoes(&mut again, b"healed").await;
 }
@@ -283,7 +283,7 @@ async fn cut_affects_only_its_link_of_a_shared_address() {
     echoes(&mut other, b"from elsewhere").await;
 
     let kept = network.heal_partition(&[N1_TO_N2, N3_TO_N2].into()).unwrap();
-    assert_eq!((kept[&N1_TO_N2].refused, kept[&N3_TO_N2].refused), (2, 0));
+    assert_eq!((kept[&N1_TO_N2].rejected, kept[&N3_TO_N2].rejected), (2, 0));
 }
 
 #[tokio::test]
@@ -301,7 +301,7 @@ async fn unannounced_process_cannot_pass_a_cut() {
         // unrelated to the cluster, and lets it through.
         if began.elapsed() < Duration::from_secs(1) {
             is_reset(&mut stream).await;
-            assert_eq!(network.heal_partition(&only(N1_TO_N2)).unwrap()[&N1_TO_N2].refused, 1);
+            assert_eq!(network.heal_partition(&only(N1_TO_N2)).unwrap()[&N1_TO_N2].rejected, 1);
             return;
         }
     }

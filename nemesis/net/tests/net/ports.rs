@@ -13,8 +13,8 @@ fn reserved_port_rejects_connections_while_no_node_listens() {
     in_own_process(|| {
         let port = Port::reserve().unwrap();
         for _ in 0..3 {
-            let refused = TcpStream::connect(port.address()).unwrap_err();
-            assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
+            let rejected = TcpStream::connect(port.address()).unwrap_err();
+            assert_eq!(rejected.kind(), ErrorKind::ConnectionRefused);
             let node = TcpListener::bind(port.address()).expect("the node can bind it");
             let client = TcpStream::connect(port.address()).unwrap();
             let (server, _) = node.accept().unwrap();

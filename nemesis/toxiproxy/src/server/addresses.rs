@@ -6,30 +6,30 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::error::Refusal;
+use crate::error::ApiError;
 
 /// The maximum time to wait for a closed port to become free.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Resolves a listen address. An empty host means all IPv4 addresses, and an empty string means a free
 /// loopback port.
-pub(super) async fn resolve(listen: &str) -> Result<SocketAddr, Refusal> {
-    let refused = |cause: &str| Refusal::Listen(format!("{listen}: {cause}"));
+pub(super) async fn resolve(listen: &str) -> Result<SocketAddr, ApiError> {
+    let rejected = |cause: &str| ApiError::Listen(format!("{listen}: {cause}"));
     let Some((host, port)) = listen.rsplit_once(':') else {
         return if listen.is_empty() {
             Ok((Ipv4Addr::LOCALHOST, 0).into())
         } else {
-            Err(refused("missing port in address"))
+            Err(rejected("missing port in address"))
         };
     };
     if host.is_empty() {
-        let port = port.parse().map_err(|_| refused("invalid port"))?;
+        let port = port.parse().map_err(|_| rejected("invalid port"))?;
         return Ok((Ipv4Addr::UNSPECIFIED, port).into());
     }
     let found: Vec<SocketAddr> =
-        tokio::net::lookup_host(listen).await.map_err(|error| refused(&cause(&error)))?.collect();
+        tokio::net::lookup_host(listen).await.map_err(|error| rejected(&cause(&error)))?.collect();
     let preferred = found.iter().find(|address| address.is_ipv4()).or(found.first());
-    preferred.copied().ok_or_else(|| refused("no such host"))
+    preferred.copied().ok_or_else(|| rejected("no such host"))
 }
 
 /// Formats an I/O error as Go does, to match upstream Toxiproxy: `address already in use`.

@@ -7,7 +7,7 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use super::proxy::LiveProxy;
 use super::requests::ProxyFields;
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::types::{Proxy, Toxic, ToxicFields};
 
 /// The maximum number of proxies. Each needs file descriptors for its listener and its connections.
@@ -41,18 +41,18 @@ impl Proxies {
     pub(super) async fn with<T>(
         &self,
         name: &str,
-        action: impl FnOnce(&mut LiveProxy) -> Result<T, Refusal>,
-    ) -> Result<T, Refusal> {
-        action(self.lock().await.get_mut(name).ok_or(Refusal::ProxyNotFound)?)
+        action: impl FnOnce(&mut LiveProxy) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        action(self.lock().await.get_mut(name).ok_or(ApiError::ProxyNotFound)?)
     }
 
     /// Adds a proxy, and starts listening unless the request sets `enabled` to false.
-    pub(super) async fn create(&self, fields: ProxyFields) -> Result<Proxy, Refusal> {
+    pub(super) async fn create(&self, fields: ProxyFields) -> Result<Proxy, ApiError> {
         let (mut proxy, open) = new_proxy(self.seed, fields, "")?;
         let mut all = self.lock().await;
         let name = proxy.describe().name;
         if all.contains_key(&name) {
-            return Err(Refusal::ProxyExists);
+            return Err(ApiError::ProxyExists);
         }
         has_room(&all)?;
         if open {
@@ -67,8 +67,8 @@ impl Proxies {
     /// request specifies others. Stops at the first failure, and returns the proxies so far with the error.
     pub(super) async fn populate(
         &self,
-        list: Result<Vec<ProxyFields>, Refusal>,
-    ) -> (Vec<Proxy>, Option<Refusal>) {
+        list: Result<Vec<ProxyFields>, ApiError>,
+    ) -> (Vec<Proxy>, Option<ApiError>) {
         let numbered = list.map(|list| list.into_iter().zip(1..));
         let valid = numbered.and_then(|list| {
             list.map(|(fields, number)| new_proxy(self.seed, fields, &format!(" at proxy {number}")))
@@ -76,14 +76,14 @@ impl Proxies {
         });
         let valid: Vec<(LiveProxy, bool)> = match valid {
             Ok(valid) => valid,
-            Err(refusal) => return (Vec::new(), Some(refusal)),
+            Err(error) => return (Vec::new(), Some(error)),
         };
         let mut all = self.lock().await;
         let mut done = Vec::new();
         for (proxy, open) in valid {
             match add_or_replace(&mut all, proxy, open).await {
                 Ok(proxy) => done.push(proxy),
-                Err(refusal) => return (done, Some(refusal)),
+                Err(error) => return (done, Some(error)),
             }
         }
         (done, None)
@@ -93,10 +93,10 @@ impl Proxies {
     pub(super) async fn update(
         &self,
         name: &str,
-        fields: Result<ProxyFields, Refusal>,
-    ) -> Result<Proxy, Refusal> {
+        fields: Result<ProxyFields, ApiError>,
+    ) -> Result<Proxy, ApiError> {
         let mut all = self.lock().await;
-        let proxy = all.get_mut(name).ok_or(Refusal::ProxyNotFound)?;
+        let proxy = all.get_mut(name).ok_or(ApiError::ProxyNotFound)?;
         let fields = fields?;
         let now = proxy.describe();
         let listen = check_length(fields.listen.unwrap_or(now.listen))?;
@@ -106,9 +106,9 @@ impl Proxies {
     }
 
     /// Closes and removes a proxy.
-    pub(super) async fn remove(&self, name: &str) -> Result<(), Refusal> {
+    pub(super) async fn remove(&self, name: &str) -> Result<(), ApiError> {
         let mut all = self.lock().await;
-        let proxy = all.get_mut(name).ok_or(Refusal::ProxyNotFound)?;
+        let proxy = all.get_mut(name).ok_or(ApiError::ProxyNotFound)?;
         proxy.close().await;
         all.remove(name);
         Ok(())
@@ -118,13 +118,13 @@ impl Proxies {
     pub(super) async fn add_toxic(
         &self,
         proxy: &str,
-        fields: Result<ToxicFields, Refusal>,
-    ) -> Result<Toxic, Refusal> {
+        fields: Result<ToxicFields, ApiError>,
+    ) -> Result<Toxic, ApiError> {
         self.with(proxy, |proxy| proxy.add_toxic(new_toxic(fields?)?)).await
     }
 
     /// Opens all proxies, and removes their toxics.
-    pub(super) async fn reset(&self) -> Result<(), Refusal> {
+    pub(super) async fn reset(&self) -> Result<(), ApiError> {
         for proxy in self.lock().await.values_mut() {
             proxy.open().await?;
             proxy.clear_toxics();
@@ -144,15 +144,15 @@ impl Proxies {
 
 /// Builds a proxy from a request, without listening yet. The returned flag is true if the proxy should be
 /// enabled. `place` is a suffix for error messages, such as ` at proxy 2`.
-fn new_proxy(seed: u64, fields: ProxyFields, place: &str) -> Result<(LiveProxy, bool), Refusal> {
+fn new_proxy(seed: u64, fields: ProxyFields, place: &str) -> Result<(LiveProxy, bool), ApiError> {
     let required = |field: Option<String>, name: &str| match field {
         Some(text) if !text.is_empty() => check_length(text),
-        _ => Err(Refusal::MissingField(format!("{name}{place}"))),
+        _ => Err(ApiError::MissingField(format!("{name}{place}"))),
     };
     let name = required(fields.name, "name")?;
     let upstream = required(fields.upstream, "upstream")?;
     let listen = check_length(fields.listen.unwrap_or_default())?;
-    let wrong = |why: &dyn Display| Refusal::BadBody(format!("toxics of proxy {name}: {why}"));
+    let wrong = |why: &dyn Display| ApiError::BadBody(format!("toxics of proxy {name}: {why}"));
     let toxics = fields.toxics.map(serde_json::from_value::<Vec<ToxicFields>>).transpose();
     let toxics = toxics.map_err(|why| wrong(&why))?.unwrap_or_default();
     let mut proxy = LiveProxy::new(seed, name.clone(), listen, upstream);
@@ -163,13 +163,13 @@ fn new_proxy(seed: u64, fields: ProxyFields, place: &str) -> Result<(LiveProxy, 
     Ok((proxy, fields.enabled.unwrap_or(true)))
 }
 
-fn new_toxic(fields: ToxicFields) -> Result<Toxic, Refusal> {
+fn new_toxic(fields: ToxicFields) -> Result<Toxic, ApiError> {
     let toxic = Toxic::try_from(fields)?;
     check_length(toxic.name.clone())?;
     Ok(toxic)
 }
 
-async fn add_or_replace(all: &mut All<'_>, mut proxy: LiveProxy, open: bool) -> Result<Proxy, Refusal> {
+async fn add_or_replace(all: &mut All<'_>, mut proxy: LiveProxy, open: bool) -> Result<Proxy, ApiError> {
     let Proxy { name, listen, upstream, toxics, .. } = proxy.describe();
     if let Some(old) = all.get_mut(&name) {
         if !old.differs(&listen, &upstream).await? {
@@ -191,16 +191,16 @@ async fn add_or_replace(all: &mut All<'_>, mut proxy: LiveProxy, open: bool) -> 
     Ok(added)
 }
 
-fn has_room(all: &All<'_>) -> Result<(), Refusal> {
+fn has_room(all: &All<'_>) -> Result<(), ApiError> {
     if all.len() < MAX_PROXIES {
         return Ok(());
     }
-    Err(Refusal::Limit(format!("this server supports at most {MAX_PROXIES} proxies")))
+    Err(ApiError::Limit(format!("this server supports at most {MAX_PROXIES} proxies")))
 }
 
-fn check_length(text: String) -> Result<String, Refusal> {
+fn check_length(text: String) -> Result<String, ApiError> {
     if text.len() <= MAX_STRING {
         return Ok(text);
     }
-    Err(Refusal::Limit(format!("names and addresses are limited to {MAX_STRING} bytes")))
+    Err(ApiError::Limit(format!("names and addresses are limited to {MAX_STRING} bytes")))
 }

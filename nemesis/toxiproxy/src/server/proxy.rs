@@ -4,7 +4,7 @@ use nemesis_net::proxy::engine::{LinkGate, ProxyListener, Routing, Traffic};
 
 use super::addresses::{await_free, cause, resolve};
 use crate::effects::applied;
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::types::{Proxy, Toxic, ToxicFields};
 
 /// The maximum number of toxics per proxy. Each uses memory on every connection.
@@ -51,12 +51,12 @@ impl LiveProxy {
     }
 
     /// True if switching to these addresses requires reopening the proxy.
-    pub(super) async fn differs(&self, listen: &str, upstream: &str) -> Result<bool, Refusal> {
+    pub(super) async fn differs(&self, listen: &str, upstream: &str) -> Result<bool, ApiError> {
         Ok(self.listen != resolve(listen).await?.to_string() || self.upstream != upstream)
     }
 
     /// Starts listening, unless the proxy is already open.
-    pub(super) async fn open(&mut self) -> Result<(), Refusal> {
+    pub(super) async fn open(&mut self) -> Result<(), ApiError> {
         if self.listener.is_some() {
             return Ok(());
         }
@@ -64,7 +64,7 @@ impl LiveProxy {
         let routing = Routing::One(self.gate.entry());
         let opened = ProxyListener::open_at(address, &self.upstream, routing).await;
         let listener =
-            opened.map_err(|error| Refusal::Listen(format!("{address}: bind: {}", cause(&error))))?;
+            opened.map_err(|error| ApiError::Listen(format!("{address}: bind: {}", cause(&error))))?;
         self.listen = listener.local_addr().to_string();
         self.listener = Some(listener);
         tracing::info!(name = self.name, listen = self.listen, upstream = self.upstream, "proxy opened");
@@ -87,7 +87,7 @@ impl LiveProxy {
         listen: String,
         upstream: String,
         open: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         if self.differs(&listen, &upstream).await? {
             self.close().await;
             self.listen = listen;
@@ -109,17 +109,17 @@ impl LiveProxy {
     }
 
     /// The toxic of this name.
-    pub(super) fn toxic(&self, name: &str) -> Result<Toxic, Refusal> {
+    pub(super) fn toxic(&self, name: &str) -> Result<Toxic, ApiError> {
         Ok(self.toxics[self.place(name)?].1.clone())
     }
 
     /// Adds a toxic after the existing toxics in the same direction.
-    pub(super) fn add_toxic(&mut self, toxic: Toxic) -> Result<Toxic, Refusal> {
+    pub(super) fn add_toxic(&mut self, toxic: Toxic) -> Result<Toxic, ApiError> {
         if self.place(&toxic.name).is_ok() {
-            return Err(Refusal::ToxicExists);
+            return Err(ApiError::ToxicExists);
         }
         if self.toxics.len() >= MAX_TOXICS {
-            return Err(Refusal::Limit(format!("a proxy is limited to {MAX_TOXICS} toxics")));
+            return Err(ApiError::Limit(format!("a proxy is limited to {MAX_TOXICS} toxics")));
         }
         self.latest_toxic += 1;
         self.toxics.push((self.latest_toxic, toxic.clone()));
@@ -132,8 +132,8 @@ impl LiveProxy {
     pub(super) fn update_toxic(
         &mut self,
         name: &str,
-        fields: Result<ToxicFields, Refusal>,
-    ) -> Result<Toxic, Refusal> {
+        fields: Result<ToxicFields, ApiError>,
+    ) -> Result<Toxic, ApiError> {
         let place = self.place(name)?;
         let toxic = self.toxics[place].1.updated(fields?)?;
         self.toxics[place].1 = toxic.clone();
@@ -142,7 +142,7 @@ impl LiveProxy {
     }
 
     /// Removes a toxic.
-    pub(super) fn remove_toxic(&mut self, name: &str) -> Result<(), Refusal> {
+    pub(super) fn remove_toxic(&mut self, name: &str) -> Result<(), ApiError> {
         self.toxics.remove(self.place(name)?);
         self.apply_toxics();
         Ok(())
@@ -154,8 +154,8 @@ impl LiveProxy {
         self.apply_toxics();
     }
 
-    fn place(&self, name: &str) -> Result<usize, Refusal> {
-        self.toxics.iter().position(|(_, toxic)| toxic.name == name).ok_or(Refusal::ToxicNotFound)
+    fn place(&self, name: &str) -> Result<usize, ApiError> {
+        self.toxics.iter().position(|(_, toxic)| toxic.name == name).ok_or(ApiError::ToxicNotFound)
     }
 
     fn apply_toxics(&self) {

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Deserializer, Value};
 
-use crate::error::Refusal;
+use crate::error::ApiError;
 
 /// The proxy fields of a request. The endpoint determines which are required.
 #[derive(Clone, Default, Debug, Deserialize)]
@@ -22,10 +22,10 @@ pub(super) struct ProxyFields {
 }
 
 /// Parses a JSON request body leniently, like upstream Toxiproxy.
-pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
-    let bad = |error: serde_json::Error| Refusal::BadBody(error.to_string());
+pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    let bad = |error: serde_json::Error| ApiError::BadBody(error.to_string());
     let first = Deserializer::from_slice(body).into_iter().next();
-    let value = first.ok_or_else(|| Refusal::BadBody("EOF".to_owned()))?.map_err(bad)?;
+    let value = first.ok_or_else(|| ApiError::BadBody("EOF".to_owned()))?.map_err(bad)?;
     serde_json::from_value(lenient(value)).map_err(bad)
 }
 
@@ -54,9 +54,9 @@ mod tests {
 
     #[test]
     fn invalid_body_is_rejected_with_the_reason() {
-        let refused = |body: &[u8]| read::<ProxyFields>(body).unwrap_err().to_string();
-        assert_eq!(refused(b""), "bad request body: EOF");
-        assert!(refused(b"{").starts_with("bad request body: "));
-        assert!(refused(br#"{"enabled":"yes"}"#).contains("expected a boolean"));
+        let rejected = |body: &[u8]| read::<ProxyFields>(body).unwrap_err().to_string();
+        assert_eq!(rejected(b""), "bad request body: EOF");
+        assert!(rejected(b"{").starts_with("bad request body: "));
+        assert!(rejected(br#"{"enabled":"yes"}"#).contains("expected a boolean"));
     }
 }

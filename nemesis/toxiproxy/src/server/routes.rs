@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 
 use super::proxies::Proxies;
 use super::requests::read;
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::types::{Proxy, Toxic};
 
 /// The Toxiproxy version that this API matches. Some clients adapt their requests to it.
@@ -33,7 +33,7 @@ const PLAIN: [(HeaderName, &str); 1] = [(CONTENT_TYPE, "text/plain; charset=utf-
 
 type All = State<Arc<Proxies>>;
 type Body = Result<Bytes, BytesRejection>;
-type Reply<T> = Result<T, Refusal>;
+type Reply<T> = Result<T, ApiError>;
 
 /// Builds the API's router. Updates accept both `PATCH` and, for older clients, `POST`.
 pub(super) fn routes(proxies: Arc<Proxies>) -> Router {
@@ -61,8 +61,8 @@ struct Problem {
 }
 
 impl Problem {
-    fn of(refusal: &Refusal) -> Problem {
-        Problem { error: refusal.to_string(), status: refusal.status() }
+    fn of(error: &ApiError) -> Problem {
+        Problem { error: error.to_string(), status: error.status() }
     }
 }
 
@@ -74,11 +74,11 @@ struct Populated {
     proxies: Vec<Proxy>,
 }
 
-fn status(refusal: &Refusal) -> StatusCode {
-    StatusCode::from_u16(refusal.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+fn status(error: &ApiError) -> StatusCode {
+    StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         (status(&self), PLAIN, Json(Problem::of(&self))).into_response()
     }
@@ -97,9 +97,9 @@ fn decode<T: DeserializeOwned>(body: Body) -> Reply<T> {
     match body {
         Ok(body) => read(&body),
         Err(rejection) if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE => {
-            Err(Refusal::Limit(format!("a request body is limited to {MAX_BODY} bytes")))
+            Err(ApiError::Limit(format!("a request body is limited to {MAX_BODY} bytes")))
         }
-        Err(rejection) => Err(Refusal::BadBody(rejection.body_text())),
+        Err(rejection) => Err(ApiError::BadBody(rejection.body_text())),
     }
 }
 

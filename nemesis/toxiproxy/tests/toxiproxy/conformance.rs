@@ -34,9 +34,9 @@ async fn echoes(address: &str) -> bool {
 }
 
 /// Returns the status code and message of a rejected request.
-fn refusal<T: std::fmt::Debug>(result: Result<T, Error>) -> (u16, String) {
+fn rejection<T: std::fmt::Debug>(result: Result<T, Error>) -> (u16, String) {
     match result {
-        Err(Error::Refused { status, message, .. }) => (status, message),
+        Err(Error::Rejected { status, message, .. }) => (status, message),
         other => panic!("{other:?}"),
     }
 }
@@ -54,21 +54,24 @@ async fn proxies_and_toxics_are_controlled(client: &Client) {
     assert_ne!(proxy.listen, wanted.listen, "the actual port");
     assert!(proxy.enabled && echoes(&proxy.listen).await);
     assert_eq!(client.proxies().await.unwrap()[name], proxy);
-    assert_eq!(refusal(client.create(&wanted).await), (409, "proxy already exists".to_owned()));
+    assert_eq!(rejection(client.create(&wanted).await), (409, "proxy already exists".to_owned()));
     let unnamed = client.create(&Proxy::new("", "", "")).await;
-    assert_eq!(refusal(unnamed), (400, "missing required field: name".to_owned()));
+    assert_eq!(rejection(unnamed), (400, "missing required field: name".to_owned()));
 
     let toxic = Toxic::new(Stream::Downstream, Attributes::Latency { latency: 1, jitter: 0 });
-    assert_eq!(refusal(client.add_toxic("other", &toxic).await), (404, "proxy not found".to_owned()));
+    assert_eq!(rejection(client.add_toxic("other", &toxic).await), (404, "proxy not found".to_owned()));
     assert_eq!(client.add_toxic(name, &toxic).await.unwrap(), toxic);
-    assert_eq!(refusal(client.add_toxic(name, &toxic).await), (409, "toxic already exists".to_owned()));
+    assert_eq!(rejection(client.add_toxic(name, &toxic).await), (409, "toxic already exists".to_owned()));
     let upstream = Toxic::new(Stream::Upstream, Attributes::Noop {});
     client.add_toxic(name, &upstream).await.unwrap();
     let longer = Toxic { toxicity: 0.5, attributes: Attributes::Latency { latency: 2, jitter: 1 }, ..toxic };
     assert_eq!(client.update_toxic(name, &longer).await.unwrap(), longer);
     assert_eq!(client.proxy(name).await.unwrap().toxics, [upstream.clone(), longer]);
     client.remove_toxic(name, &upstream.name).await.unwrap();
-    assert_eq!(refusal(client.remove_toxic(name, &upstream.name).await), (404, "toxic not found".to_owned()));
+    assert_eq!(
+        rejection(client.remove_toxic(name, &upstream.name).await),
+        (404, "toxic not found".to_owned())
+    );
 
     let limit = |bytes| Toxic::new(Stream::Upstream, Attributes::LimitData { bytes });
     client.add_toxic(name, &limit(100)).await.unwrap();
@@ -86,7 +89,7 @@ async fn proxies_and_toxics_are_controlled(client: &Client) {
 
     client.delete(name).await.unwrap();
     assert!(!echoes(&proxy.listen).await);
-    assert_eq!(refusal(client.proxy(name).await), (404, "proxy not found".to_owned()));
+    assert_eq!(rejection(client.proxy(name).await), (404, "proxy not found".to_owned()));
 }
 
 #[tokio::test]

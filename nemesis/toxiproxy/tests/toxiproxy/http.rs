@@ -70,8 +70,8 @@ async fn error_messages_match_toxiproxy() {
 #[tokio::test]
 async fn browsers_are_rejected() {
     let server = start().await;
-    let refused = (403, "User agent not allowed\n".to_owned());
-    assert_eq!(ask_as("Mozilla/5.0 (X11)", &server, "GET /version", "").await, refused);
+    let rejected = (403, "User agent not allowed\n".to_owned());
+    assert_eq!(ask_as("Mozilla/5.0 (X11)", &server, "GET /version", "").await, rejected);
     assert_eq!(ask(&server, "GET /version", "").await, (200, "{\"version\": \"2.12.0\"}\n".to_owned()));
 }
 

@@ -191,7 +191,7 @@ impl Network {
         let links = [(client.host, server.host), (server.host, client.host)];
         let resetting = links.iter().find(|link| matches!(self.cuts.get(link), Some((Cut::Reset, _))));
         if let Some((_, stopped)) = resetting.and_then(|link| self.cuts.get_mut(link)) {
-            stopped.refused += 1;
+            stopped.rejected += 1;
             self.reset(number);
             return Ok(());
         }

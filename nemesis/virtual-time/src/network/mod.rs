@@ -62,7 +62,7 @@ pub enum Cut {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stopped {
     /// The number of connections that were reset or rejected.
-    pub refused: u64,
+    pub rejected: u64,
     /// The number of connection attempts that were held until the link was restored.
     pub held: u64,
     /// The number of bytes that were held until the link was restored.
@@ -280,7 +280,7 @@ impl Network {
 
     /// True if connecting this new socket would fail with `ECONNREFUSED`, because nothing is bound to the
     /// address.
-    pub(crate) fn would_refuse(&self, id: SocketId, to: SocketAddrV4) -> Result<bool, Errno> {
+    pub(crate) fn would_reject(&self, id: SocketId, to: SocketAddrV4) -> Result<bool, Errno> {
         let Socket { host, state: State::New, .. } = self.sockets[&id] else { return Ok(false) };
         let (remote_host, to) = destination(host, to);
         let is_cut =

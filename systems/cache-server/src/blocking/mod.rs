@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cache::command::table::{self, Spec};
-use cache::replication::Refusal;
+use cache::replication::AdmissionError;
 use cache::reply;
 use cache::slots::slot;
 
@@ -70,7 +70,11 @@ fn restricted_to<'a>(key: &'a [u8], spec: &Spec, words: &'a [Bytes]) -> Vec<&'a 
 
 impl Turn<'_> {
     /// Executes a blocking command outside of transactions and scripts.
-    pub(crate) fn blocking_command(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Result<(), Refusal> {
+    pub(crate) fn blocking_command(
+        &mut self,
+        spec: &'static Spec,
+        words: &[&[u8]],
+    ) -> Result<(), AdmissionError> {
         if !spec.may_block(words) {
             return self.store_command(spec, words);
         }
@@ -100,7 +104,7 @@ impl Turn<'_> {
     /// Copies a request that is about to wait. Each `$` of `XREAD` is replaced with the stream's current last
     /// ID, because a later attempt would otherwise skip the entry that woke it. A `+` stays, because it
     /// asks for the last entry at the time of the reply, as in Redis.
-    fn words_for_retry(&mut self, spec: &Spec, words: &[&[u8]]) -> Result<Vec<Bytes>, Refusal> {
+    fn words_for_retry(&mut self, spec: &Spec, words: &[&[u8]]) -> Result<Vec<Bytes>, AdmissionError> {
         let mut saved: Vec<Bytes> = words.iter().copied().map(Bytes::copy_from_slice).collect();
         if spec.has(table::STREAM) {
             let first_id = words.len() - spec.keys(words).count();
@@ -115,7 +119,7 @@ impl Turn<'_> {
     }
 
     /// Executes a blocking command once. Returns false, and writes no reply, if there is nothing to pop.
-    fn try_pop(&mut self, spec: &Spec, words: &[&[u8]]) -> Result<bool, Refusal> {
+    fn try_pop(&mut self, spec: &Spec, words: &[&[u8]]) -> Result<bool, AdmissionError> {
         let start = self.connection.replies.len();
         self.store_command(spec, words)?;
         let has_replied = !is_null(&self.connection.replies[start..]);
@@ -128,8 +132,12 @@ impl Turn<'_> {
 
 impl Server {
     /// Runs `attempt` on a blocked client's connection. The client is unblocked if `attempt` returns true,
-    /// meaning that it wrote a reply, or fails with an error other than `Refusal::Later`.
-    fn resume(&mut self, ticket: Ticket, attempt: impl FnOnce(&mut Turn<'_>) -> Result<bool, Refusal>) {
+    /// meaning that it wrote a reply, or fails with an error other than `AdmissionError::Later`.
+    fn resume(
+        &mut self,
+        ticket: Ticket,
+        attempt: impl FnOnce(&mut Turn<'_>) -> Result<bool, AdmissionError>,
+    ) {
         let Some(place) = self.waiters.get_mut(ticket).map(|waiter| waiter.place) else { return };
         let Some(mut connection) = self.connections[place].take() else { return };
         let start = connection.replies.len();
@@ -137,9 +145,9 @@ impl Server {
         let mut turn = Turn::new(self, &mut connection, place, now);
         let has_replied = match attempt(&mut turn) {
             Ok(has_replied) => has_replied,
-            Err(Refusal::Later) => false,
-            Err(refusal) => {
-                turn.reply_with_error(&refusal);
+            Err(AdmissionError::Later) => false,
+            Err(rejection) => {
+                turn.reply_with_error(&rejection);
                 true
             }
         };
@@ -198,8 +206,8 @@ impl Server {
         let Some(connection) = &self.connections[waiter.place] else { return };
         let words: Vec<&[u8]> = waiter.words.iter().map(|word| &**word).collect();
         if let Err(denied) = connection.login.check(waiter.spec, &words) {
-            let refusal = denied_request(denied, &words);
-            self.resume(ticket, |_| Err(refusal));
+            let rejection = denied_request(denied, &words);
+            self.resume(ticket, |_| Err(rejection));
         }
     }
 
@@ -212,7 +220,7 @@ impl Server {
             let key = &waiter.keys[0];
             let term = cluster.node.term(cluster.node.shard_of(key));
             match cluster.node.admit(slot(key), waiter.spec.writes()) {
-                Err(refusal) => self.resume(ticket, |_| Err(refusal)),
+                Err(rejection) => self.resume(ticket, |_| Err(rejection)),
                 // The shard's primary term has changed, so retry the command. Another primary may have added
                 // elements in between.
                 Ok(()) if term != waiter.term => {
@@ -226,7 +234,7 @@ impl Server {
 
     /// Unblocks a client with `error`, or with a null reply if there is none. Returns false if the wait no
     /// longer exists, or must continue because its shard is being handed over.
-    pub(crate) fn unblock(&mut self, ticket: Ticket, error: Option<Refusal>) -> bool {
+    pub(crate) fn unblock(&mut self, ticket: Ticket, error: Option<AdmissionError>) -> bool {
         let Some(waiter) = self.waiters.get_mut(ticket) else { return false };
         let (database, key) = (waiter.database, waiter.keys[0].clone());
         self.resume(ticket, |turn| {

@@ -1,7 +1,7 @@
 //! The `ACL` command. It can inspect and reload the users, but only the ACL file can change them.
 
 use cache::command::table::{self, Help};
-use cache::command::{Refused, shown};
+use cache::command::{CommandError, shown};
 use cache::reply;
 
 use super::permissions::denied_action;
@@ -47,7 +47,7 @@ impl Turn<'_> {
             }
             ("help", []) => HELP.write(out),
             ("whoami" | "users" | "list" | "cat" | "dryrun" | "load" | "help", _) => {
-                return Err(error(Refused::Count(format!("acl|{name}"))));
+                return Err(error(CommandError::Count(format!("acl|{name}"))));
             }
             ("setuser" | "deluser" | "save", _) => {
                 let name = name.to_ascii_uppercase();
@@ -55,7 +55,7 @@ impl Turn<'_> {
                     "ERR ACL {name} is not supported; edit the ACL file, and then run ACL LOAD on every node"
                 )));
             }
-            _ => return Err(error(Refused::Subcommand(shown(subcommand), "ACL"))),
+            _ => return Err(error(CommandError::Subcommand(shown(subcommand), "ACL"))),
         }
         Ok(())
     }

@@ -4,8 +4,8 @@
 use std::io;
 use std::net::SocketAddr;
 
-use cache::command::{Refused, integer, number, shown};
-use cache::replication::Refusal;
+use cache::command::{CommandError, integer, number, shown};
+use cache::replication::AdmissionError;
 use cache::{Millis, reply};
 
 use super::{Done, Turn, error, is};
@@ -26,7 +26,7 @@ enum Filter {
 }
 
 impl Filter {
-    fn parse(name: &[u8], value: &[u8]) -> Result<Filter, Refusal> {
+    fn parse(name: &[u8], value: &[u8]) -> Result<Filter, AdmissionError> {
         let number =
             |why| integer(value).and_then(|number| u64::try_from(number).ok()).ok_or_else(|| error(why));
         let text = shown(value);
@@ -111,7 +111,7 @@ impl Turn<'_> {
 
     pub(super) fn client_info(&mut self, arguments: &[&[u8]]) -> Done {
         if !arguments.is_empty() {
-            return Err(error(Refused::Count("client|info".to_owned())));
+            return Err(error(CommandError::Count("client|info".to_owned())));
         }
         let line = self.describe(self.connection);
         reply::text(&mut self.connection.replies, line.as_bytes());
@@ -136,7 +136,7 @@ impl Turn<'_> {
 
     pub(super) fn client_kill(&mut self, arguments: &[&[u8]]) -> Done {
         match arguments {
-            [] => return Err(error(Refused::Count("client|kill".to_owned()))),
+            [] => return Err(error(CommandError::Count("client|kill".to_owned()))),
             // Handle the legacy form `CLIENT KILL ip:port`.
             [address] if self.kill(&[Filter::Address(shown(address))], false) > 0 => {
                 return self.status("OK");
@@ -164,19 +164,19 @@ impl Turn<'_> {
     }
 
     pub(super) fn client_unblock(&mut self, arguments: &[&[u8]]) -> Done {
-        let refusal = match arguments {
+        let rejection = match arguments {
             [_] => None,
             [_, reason] if is(reason, "timeout") => None,
             [_, reason] if is(reason, "error") => {
                 Some(error("UNBLOCKED client unblocked via CLIENT UNBLOCK"))
             }
             [_, _] => return Err(error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
-            _ => return Err(error(Refused::Count("client|unblock".to_owned()))),
+            _ => return Err(error(CommandError::Count("client|unblock".to_owned()))),
         };
         let client = number(arguments[0]).map_err(error)?.cast_unsigned();
         let ticket =
             self.server.places.get(&client).and_then(|place| self.server.connection(*place)?.ticket());
-        let is_unblocked = ticket.is_some_and(|ticket| self.server.unblock(ticket, refusal));
+        let is_unblocked = ticket.is_some_and(|ticket| self.server.unblock(ticket, rejection));
         reply::integer(&mut self.connection.replies, is_unblocked.into());
         Ok(())
     }

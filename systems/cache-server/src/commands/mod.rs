@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 use cache::Millis;
 use cache::command::table::{self, Runner, Spec};
 use cache::effect::Changes;
-use cache::replication::{Refusal, Wait};
+use cache::replication::{AdmissionError, Wait};
 use cache::reply::{self, Counted};
 use cache::store::Context;
 
@@ -49,10 +49,10 @@ pub(crate) use transaction::Transaction;
 const FAILED_SELECT_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// The outcome of a command. `Ok` means that it has written its own reply.
-type Done = Result<(), Refusal>;
+type Done = Result<(), AdmissionError>;
 
-fn error(text: impl std::fmt::Display) -> Refusal {
-    Refusal::Error(format!("{text}"))
+fn error(text: impl std::fmt::Display) -> AdmissionError {
+    AdmissionError::Error(format!("{text}"))
 }
 
 pub(crate) fn is(word: &[u8], name: &str) -> bool {
@@ -125,25 +125,25 @@ impl<'a> Turn<'a> {
                 Ok(())
             }
             Ok(spec) => self.execute_and_time(spec, words),
-            Err(Refusal::Later) => Err(Refusal::Later),
-            Err(refusal) => Err(self.fail_transaction(name, refusal)),
+            Err(AdmissionError::Later) => Err(AdmissionError::Later),
+            Err(rejection) => Err(self.fail_transaction(name, rejection)),
         };
         match done {
             Ok(()) => {}
-            Err(Refusal::Later) if may_wait => {
+            Err(AdmissionError::Later) if may_wait => {
                 self.server.counts.commands -= 1;
                 return false;
             }
-            Err(Refusal::Later) => {
+            Err(AdmissionError::Later) => {
                 let reason = if self.server.engine.is_sharded() {
                     "CLUSTERDOWN No node could take over this slot"
                 } else {
                     relay::NO_PRIMARY
                 };
-                let refusal = self.fail_transaction(name, error(reason));
-                self.reply_with_error(&refusal);
+                let rejection = self.fail_transaction(name, error(reason));
+                self.reply_with_error(&rejection);
             }
-            Err(refusal) => self.reply_with_error(&refusal),
+            Err(rejection) => self.reply_with_error(&rejection),
         }
         if self.server.needs_dispatch {
             self.dispatch();
@@ -155,7 +155,7 @@ impl<'a> Turn<'a> {
     }
 
     /// Looks up a request's command, and checks that this client may run it now.
-    fn admit(&mut self, words: &[&[u8]]) -> Result<&'static Spec, Refusal> {
+    fn admit(&mut self, words: &[&[u8]]) -> Result<&'static Spec, AdmissionError> {
         let spec = table::find(words).map_err(|reason| match words.first() {
             Some(name) if name.eq_ignore_ascii_case(b"sentinel") => {
                 error("ERR unknown command 'sentinel' on the client port; send it to the --sentinel port")
@@ -170,7 +170,7 @@ impl<'a> Turn<'a> {
         if self.connection.only_listens()
             && let Some(why) = pubsub::forbidden_for_subscriber(spec, words)
         {
-            return Err(Refusal::Error(why));
+            return Err(AdmissionError::Error(why));
         }
         if let Engine::Cluster(cluster) = &mut self.server.engine {
             for feature in Feature::ALL {
@@ -180,11 +180,11 @@ impl<'a> Turn<'a> {
                 if feature.is_needed(spec, words) {
                     cluster.require(feature)?;
                 } else if feature.is_named_in_script(spec, words)
-                    && cluster.require(feature) == Err(Refusal::Later)
+                    && cluster.require(feature) == Err(AdmissionError::Later)
                 {
                     // Delay the script while a feature that it mentions is being enabled. If enabling fails,
                     // the script runs anyway, because it may never use the feature.
-                    return Err(Refusal::Later);
+                    return Err(AdmissionError::Later);
                 }
             }
         }
@@ -197,7 +197,7 @@ impl<'a> Turn<'a> {
         if !spec.has(table::FAST) {
             self.now = self.server.now();
         }
-        if done != Err(Refusal::Later) {
+        if done != Err(AdmissionError::Later) {
             if let Some(began) = began {
                 self.log_if_slow(spec, words, began.elapsed());
             }
@@ -246,11 +246,11 @@ impl<'a> Turn<'a> {
             if let (Some(unit), Engine::Cluster(cluster)) = (&mut self.unit, &mut self.server.engine) {
                 if let Some(feature) = Feature::ALL.into_iter().find(|feature| feature.is_needed(spec, words))
                 {
-                    cluster.require(feature).map_err(|refusal| match refusal {
-                        Refusal::Later => {
+                    cluster.require(feature).map_err(|rejection| match rejection {
+                        AdmissionError::Later => {
                             error(format!("ERR {} are not enabled yet; try again", feature.name()))
                         }
-                        rejected @ Refusal::Error(_) => rejected,
+                        rejected @ AdmissionError::Error(_) => rejected,
                     })?;
                 }
                 unit.slot = cluster.node.slot_of(unit.slot, spec.keys(words))?;
@@ -273,12 +273,12 @@ impl<'a> Turn<'a> {
             Ok(()) => {}
             // Replace `MOVED` with a plain error. A script's errors get its location appended, which clients
             // would parse as part of the address.
-            Err(Refusal::Error(text)) if text.starts_with("MOVED") => {
+            Err(AdmissionError::Error(text)) if text.starts_with("MOVED") => {
                 self.reply_with_error(&error(
                     "ERR Script attempted to access a non local key in a cluster node",
                 ));
             }
-            Err(refusal) => self.reply_with_error(&refusal),
+            Err(rejection) => self.reply_with_error(&rejection),
         }
     }
 
@@ -308,7 +308,7 @@ impl<'a> Turn<'a> {
                     changes
                 })
             }
-            Engine::Cluster(cluster) if cluster.is_starting() => return Err(Refusal::Later),
+            Engine::Cluster(cluster) if cluster.is_starting() => return Err(AdmissionError::Later),
             Engine::Cluster(cluster) => {
                 cluster.node.watch(is_tracking);
                 let wait = cluster.node.call(spec, words, context)?;
@@ -334,7 +334,12 @@ impl<'a> Turn<'a> {
     }
 
     /// Executes an internal read such as [`table::PEEK`], and returns its reply instead of sending it.
-    pub(crate) fn peek(&mut self, spec: &Spec, database: usize, key: &[u8]) -> Result<Vec<u8>, Refusal> {
+    pub(crate) fn peek(
+        &mut self,
+        spec: &Spec,
+        database: usize,
+        key: &[u8],
+    ) -> Result<Vec<u8>, AdmissionError> {
         let start = self.connection.replies.len();
         let selected = std::mem::replace(&mut self.connection.database, database);
         let done = self.store_command(spec, &[spec.name.as_bytes(), key]);
@@ -344,7 +349,11 @@ impl<'a> Turn<'a> {
 
     /// Prepares a transaction or script that uses these keys. Fails unless this node can serve all of them
     /// now.
-    fn unit_for<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>, writes: bool) -> Result<Unit, Refusal> {
+    fn unit_for<'k>(
+        &mut self,
+        keys: impl Iterator<Item = &'k [u8]>,
+        writes: bool,
+    ) -> Result<Unit, AdmissionError> {
         match &mut self.server.engine {
             // Skip eviction, because another client's script is still running and must not see keys
             // disappear.
@@ -355,7 +364,7 @@ impl<'a> Turn<'a> {
                 self.server.tracking.changed_all(&changes, None);
                 Ok(Unit::new(None, has_room))
             }
-            Engine::Cluster(cluster) if cluster.is_starting() => Err(Refusal::Later),
+            Engine::Cluster(cluster) if cluster.is_starting() => Err(AdmissionError::Later),
             Engine::Cluster(cluster) => {
                 let slot = cluster.node.slot_of(None, keys)?;
                 slot.map_or(Ok(()), |slot| cluster.node.admit(slot, writes))?;
@@ -365,12 +374,12 @@ impl<'a> Turn<'a> {
         }
     }
 
-    pub(crate) fn reply_with_error(&mut self, refusal: &Refusal) {
+    pub(crate) fn reply_with_error(&mut self, rejection: &AdmissionError) {
         let from = self.connection.replies.len();
         let out = &mut self.connection.replies;
-        match refusal {
-            Refusal::Error(text) => reply::error(out, text),
-            Refusal::Later => reply::error(out, "ERR the slot is being handed over"),
+        match rejection {
+            AdmissionError::Error(text) => reply::error(out, text),
+            AdmissionError::Later => reply::error(out, "ERR the slot is being handed over"),
         }
         if let Engine::Cluster(cluster) = &self.server.engine {
             cluster.redirect(out, from);

@@ -2,7 +2,7 @@
 
 use cache::command::Request;
 use cache::map::Proposal;
-use cache::replication::Refusal;
+use cache::replication::AdmissionError;
 use cache::{Command, reply};
 
 use super::{Done, Turn, error};
@@ -24,7 +24,7 @@ impl Turn<'_> {
             if is_asked { Ok(Some(Blocked::Status)) } else { Err(error("CLUSTERDOWN too many requests")) }
         };
         match command {
-            Command::Cluster(_) if cluster.is_starting() => return Err(Refusal::Later),
+            Command::Cluster(_) if cluster.is_starting() => return Err(AdmissionError::Later),
             // Respond like a standalone Redis, because some clients use `CLUSTER` to detect whether the
             // server is sharded.
             Command::Cluster(_) if cluster.node.map().is_unsharded() => return Err(error(NO_CLUSTER)),
@@ -45,7 +45,7 @@ impl Turn<'_> {
                 connection.blocked = wait(cluster.ask_to_forget(asker, &id))?;
             }
             Command::Status => connection.blocked = wait(cluster.ask_status(asker))?,
-            _ => return Err(error(cache::command::Refused::Syntax)),
+            _ => return Err(error(cache::command::CommandError::Syntax)),
         }
         Ok(())
     }
@@ -54,7 +54,7 @@ impl Turn<'_> {
     pub(super) fn locate(&mut self, key: &[u8]) -> Done {
         let cluster = require_cluster(&mut self.server.engine)?;
         if cluster.is_starting() {
-            return Err(Refusal::Later);
+            return Err(AdmissionError::Later);
         }
         self.connection.sink(|out| locate(key, cluster, out));
         Ok(())
@@ -68,7 +68,7 @@ impl Turn<'_> {
     }
 }
 
-fn require_cluster(engine: &mut Engine) -> Result<&mut Cluster, Refusal> {
+fn require_cluster(engine: &mut Engine) -> Result<&mut Cluster, AdmissionError> {
     engine.cluster().ok_or_else(|| error(NO_CLUSTER))
 }
 

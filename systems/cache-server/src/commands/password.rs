@@ -4,8 +4,8 @@ use std::sync::Once;
 
 use bytes::Bytes;
 use cache::Command;
-use cache::command::Refused;
-use cache::replication::Refusal;
+use cache::command::CommandError;
+use cache::replication::AdmissionError;
 
 use super::{Done, Turn, error, is};
 use crate::acl::{Acl, DEFAULT_USER, Login, Password};
@@ -17,17 +17,17 @@ impl Turn<'_> {
         let (name, password) = match *arguments {
             [password] => (DEFAULT_USER.as_bytes(), password),
             [name, password] => (name, password),
-            _ => return Err(error(Refused::Syntax)),
+            _ => return Err(error(CommandError::Syntax)),
         };
         let Some(login) = Login::authenticate(users, name, Some(Password::new(password))) else {
             self.pause_after_failed_login();
-            return Err(error(Refused::Password));
+            return Err(error(CommandError::Password));
         };
 
         if users.get(name).is_some_and(|user| user.accepts(None)) {
             // Redis accepts any password for a `nopass` user, but only if the client names the user.
             if arguments.len() == 1 {
-                return Err(error(Refused::NoPassword));
+                return Err(error(CommandError::NoPassword));
             }
             warn_ignored_password(&self.server.acl, &login);
         }
@@ -36,7 +36,7 @@ impl Turn<'_> {
     }
 
     /// Parses `HELLO`, and executes its `AUTH` option.
-    pub(super) fn log_in_by_hello(&mut self, words: &[&[u8]]) -> Result<Command, Refusal> {
+    pub(super) fn log_in_by_hello(&mut self, words: &[&[u8]]) -> Result<Command, AdmissionError> {
         // Extract the `AUTH` option before calling `Command::parse`, which only supports the default user.
         let (head, mut options) = words.split_at(words.len().min(2));
         let mut other_words = head.to_vec();

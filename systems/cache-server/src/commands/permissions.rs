@@ -5,7 +5,7 @@
 
 use cache::command::shown;
 use cache::command::table::Spec;
-use cache::replication::Refusal;
+use cache::replication::AdmissionError;
 use cache::reply;
 
 use super::{Done, Turn, error};
@@ -13,7 +13,7 @@ use crate::acl::Denied;
 
 /// Returns the error for a request that a client has sent.
 #[cold]
-pub(crate) fn denied_request(denied: Denied, words: &[&[u8]]) -> Refusal {
+pub(crate) fn denied_request(denied: Denied, words: &[&[u8]]) -> AdmissionError {
     match denied {
         Denied::NotLoggedIn => error("NOAUTH Authentication required."),
         Denied::UnknownSubcommand => {
@@ -37,7 +37,7 @@ pub(super) fn denied_action(denied: Denied) -> String {
 }
 
 /// Returns the error for a command that was allowed when it was queued, but no longer is at `EXEC`.
-pub(super) fn denied_in_transaction(denied: Denied) -> Refusal {
+pub(super) fn denied_in_transaction(denied: Denied) -> AdmissionError {
     let action = match denied {
         Denied::Key | Denied::OtherData(_) => "touch the specified keys",
         Denied::Channel => "access one of the channels used as arguments",

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cache::command::table::{self, Spec};
-use cache::command::{Refused, shown};
+use cache::command::{CommandError, shown};
 use cache::{Command, Millis, pattern, reply};
 
 use super::{Done, Turn, error};
@@ -57,7 +57,7 @@ impl Turn<'_> {
                     reply::integer(&mut self.connection.replies, 0);
                     return Ok(());
                 }
-                return Err(error(Refused::Other(
+                return Err(error(CommandError::Other(
                     "ERR one command, transaction or script can publish at most 64 MiB",
                 )));
             }
@@ -116,9 +116,9 @@ impl Turn<'_> {
             ("numpat", []) => reply::integer(out, count(subscriptions.names(Kind::Pattern).len())),
             ("help", []) => table::help(b"pubsub").into_iter().for_each(|help| help.write(out)),
             ("channels" | "shardchannels" | "numpat" | "help", _) => {
-                return Err(error(Refused::Count(format!("pubsub|{name}"))));
+                return Err(error(CommandError::Count(format!("pubsub|{name}"))));
             }
-            _ => return Err(error(Refused::Subcommand(shown(subcommand), "PUBSUB"))),
+            _ => return Err(error(CommandError::Subcommand(shown(subcommand), "PUBSUB"))),
         }
         Ok(())
     }
@@ -132,8 +132,10 @@ pub(super) fn forbidden_for_subscriber(spec: &Spec, words: &[&[u8]]) -> Option<S
         return None;
     }
     let owned: Vec<Bytes> = words.iter().copied().map(Bytes::copy_from_slice).collect();
-    if let Err(refused @ (Refused::Count(_) | Refused::Subcommand(..))) = Command::parse(&owned, Millis(0)) {
-        return Some(refused.to_string());
+    if let Err(rejected @ (CommandError::Count(_) | CommandError::Subcommand(..))) =
+        Command::parse(&owned, Millis(0))
+    {
+        return Some(rejected.to_string());
     }
     let name = match (table::help(words[0]), words.get(1)) {
         (Some(_), Some(subcommand)) => format!("{}|{}", spec.name, shown(subcommand).to_ascii_lowercase()),

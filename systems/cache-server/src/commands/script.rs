@@ -10,7 +10,7 @@ use std::mem;
 use std::time::{Duration, Instant};
 
 use cache::command::table::{self, Spec};
-use cache::command::{Refused, number, shown};
+use cache::command::{CommandError, number, shown};
 use cache::reply;
 use cache::store::FULL;
 
@@ -84,8 +84,10 @@ impl Turn<'_> {
             }
             ("flush", _) => return Err(error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
             ("help", []) => table::help(b"script").into_iter().for_each(|help| help.write(out)),
-            (name @ ("load" | "exists"), _) => return Err(error(Refused::Count(format!("script|{name}")))),
-            _ => return Err(error(Refused::Subcommand(shown(words[1]), "SCRIPT"))),
+            (name @ ("load" | "exists"), _) => {
+                return Err(error(CommandError::Count(format!("script|{name}"))));
+            }
+            _ => return Err(error(CommandError::Subcommand(shown(words[1]), "SCRIPT"))),
         }
         Ok(())
     }
@@ -140,9 +142,9 @@ impl Turn<'_> {
         spec: &Spec,
         script: &Script,
         unit: &mut Unit,
-    ) -> Result<bool, cache::replication::Refusal> {
+    ) -> Result<bool, cache::replication::AdmissionError> {
         let Some(flags) = script.flags else { return Ok(!spec.has(table::READS)) };
-        if flags.refuses_clusters && self.server.engine.is_sharded() {
+        if flags.rejects_clusters && self.server.engine.is_sharded() {
             return Err(error("ERR Can not run script on cluster, 'no-cluster' flag is set."));
         }
         if !flags.never_writes && spec.has(table::READS) {
@@ -227,10 +229,10 @@ impl Host for Running<'_, '_> {
                 );
             }
             Ok(spec) => spec,
-            Err(Refused::Count(_)) => {
+            Err(CommandError::Count(_)) => {
                 return reply::error(out, "ERR Wrong number of args calling Redis command from script");
             }
-            Err(Refused::Unknown { .. }) => {
+            Err(CommandError::Unknown { .. }) => {
                 return reply::error(out, "ERR Unknown Redis command called from script");
             }
             Err(other) => return reply::error(out, &other.to_string()),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cache::command::table::{self, Spec};
-use cache::command::{Refused, integer, shown};
+use cache::command::{CommandError, integer, shown};
 use cache::events::Classes;
 use cache::store::{Limit, Packing};
 use cache::{pattern, reply};
@@ -176,7 +176,7 @@ impl Turn<'_> {
     /// Executes `CONFIG SET`. If any name or value is invalid, no setting is changed.
     pub(super) fn config_set(&mut self, arguments: &[&[u8]]) -> Done {
         let (pairs @ [_, ..], []) = arguments.as_chunks() else {
-            return Err(error(Refused::Count("config|set".to_owned())));
+            return Err(error(CommandError::Count("config|set".to_owned())));
         };
         let (mut settings, mut limit) = (self.server.settings, self.server.engine.limit());
         for pair in pairs {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use cache::command::table::{self, Spec};
-use cache::command::{Refused, integer, shown};
+use cache::command::{CommandError, integer, shown};
 use cache::reply;
 
 use super::{Done, Turn, error, is};
@@ -87,7 +87,7 @@ impl Turn<'_> {
                 reply::list(out, latest.len());
                 out.extend(latest.flatten());
             }
-            _ => return Err(error(Refused::Subcommand(shown(words[1]), "SLOWLOG"))),
+            _ => return Err(error(CommandError::Subcommand(shown(words[1]), "SLOWLOG"))),
         }
         Ok(())
     }

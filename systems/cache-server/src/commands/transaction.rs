@@ -7,7 +7,7 @@
 use std::mem;
 
 use cache::command::table::{self, Runner, Spec};
-use cache::replication::Refusal;
+use cache::replication::AdmissionError;
 use cache::reply;
 use cache::store::FULL;
 use cache::tracking::ClientId;
@@ -84,10 +84,10 @@ impl Turn<'_> {
 
     /// Marks the open transaction as failed because command `name` was rejected. If that command is `EXEC`,
     /// discards the transaction.
-    pub(super) fn fail_transaction(&mut self, name: &[u8], refusal: Refusal) -> Refusal {
+    pub(super) fn fail_transaction(&mut self, name: &[u8], rejection: AdmissionError) -> AdmissionError {
         self.connection.transaction.has_failed = self.connection.transaction.is_open();
-        match refusal {
-            Refusal::Error(why) if is(name, "exec") => {
+        match rejection {
+            AdmissionError::Error(why) if is(name, "exec") => {
                 self.end_transaction();
                 error(format_args!(
                     "EXECABORT Transaction discarded because of: {}",
@@ -106,10 +106,10 @@ impl Turn<'_> {
                 Err(error("ERR Command not allowed inside a transaction"))
             }
             Ok(unit) if unit.has_room == Some(false) && may_grow(spec) => Err(error(FULL)),
-            Ok(_) | Err(Refusal::Later) => self.reserve(words),
-            Err(refusal) => Err(refusal),
+            Ok(_) | Err(AdmissionError::Later) => self.reserve(words),
+            Err(rejection) => Err(rejection),
         };
-        admitted.map_err(|refusal| self.fail_transaction(words[0], refusal))?;
+        admitted.map_err(|rejection| self.fail_transaction(words[0], rejection))?;
         self.connection
             .transaction
             .queue
@@ -160,7 +160,7 @@ impl Turn<'_> {
         cluster.node.term(cluster.node.shard_of(key))
     }
 
-    fn exists(&mut self, database: usize, key: &[u8]) -> Result<bool, Refusal> {
+    fn exists(&mut self, database: usize, key: &[u8]) -> Result<bool, AdmissionError> {
         Ok(reply::header(&self.peek(table::PEEK, database, key)?).0 == 1)
     }
 
@@ -181,9 +181,9 @@ impl Turn<'_> {
             Ok(unit) if unit.has_room == Some(false) && commands.iter().any(|(spec, _)| may_grow(spec)) => {
                 Err(self.fail_transaction(b"exec", error(FULL)))
             }
-            Err(Refusal::Later) => {
+            Err(AdmissionError::Later) => {
                 self.connection.transaction = Transaction { queue: Some(queue), ..transaction };
-                return Err(Refusal::Later);
+                return Err(AdmissionError::Later);
             }
             other => other,
         };

@@ -83,7 +83,7 @@ pub(crate) struct Flags {
     /// The script may write even if the server is over its memory limit (`allow-oom`).
     pub(crate) ignores_memory_limit: bool,
     /// The script must not run in a sharded cluster (`no-cluster`).
-    pub(crate) refuses_clusters: bool,
+    pub(crate) rejects_clusters: bool,
 }
 
 /// An interpreter and its script cache.
@@ -282,7 +282,7 @@ fn flags(text: &[u8]) -> Result<(Option<Flags>, &[u8]), String> {
             match flag {
                 "no-writes" => flags.never_writes = true,
                 "allow-oom" => flags.ignores_memory_limit = true,
-                "no-cluster" => flags.refuses_clusters = true,
+                "no-cluster" => flags.rejects_clusters = true,
                 "allow-stale" | "allow-cross-slot-keys" => {}
                 _ => return Err(format!("ERR Unexpected flag in script shebang: {flag}")),
             }

@@ -4,8 +4,8 @@
 //! permissions.
 
 use bytes::Bytes;
-use cache::command::{Refused, shown, table};
-use cache::replication::Refusal;
+use cache::command::{CommandError, shown, table};
+use cache::replication::AdmissionError;
 use cache::reply;
 
 use super::view::{self, Fields};
@@ -31,24 +31,24 @@ impl Turn<'_> {
             }
             _ if self.connection.login.is_missing() => Err(denied_request(Denied::NotLoggedIn, words)),
             ("subscribe" | "psubscribe" | "unsubscribe" | "punsubscribe", _) => table::find(words)
-                .map_err(|refused| Refusal::Error(refused.to_string()))
+                .map_err(|rejected| AdmissionError::Error(rejected.to_string()))
                 .and_then(|spec| self.pubsub_command(spec, words)),
             ("ping", _) if only_listens => return false,
-            _ if only_listens => Err(Refusal::Error(format!(
+            _ if only_listens => Err(AdmissionError::Error(format!(
                 "ERR Can't execute '{command}': only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT / RESET are allowed \
                  in this context"
             ))),
             ("sentinel", _) if words.len() > 1 => self.discover(&subcommand, &words[2..]),
             _ => self.describe_sentinel(&command, &words[1..]),
         };
-        if let Err(refusal) = done {
-            self.reply_with_error(&refusal);
+        if let Err(rejection) = done {
+            self.reply_with_error(&rejection);
         }
         true
     }
 
     /// Executes `PING`, `ROLE` or `INFO`, and rejects any other command.
-    fn describe_sentinel(&mut self, command: &str, arguments: &[&[u8]]) -> Result<(), Refusal> {
+    fn describe_sentinel(&mut self, command: &str, arguments: &[&[u8]]) -> Result<(), AdmissionError> {
         let Engine::Cluster(cluster) = &self.server.engine else {
             unreachable!("--sentinel requires a cluster")
         };
@@ -68,7 +68,7 @@ impl Turn<'_> {
             }
             ("ping" | "role" | "sentinel", _) => return Err(wrong_count(command.to_owned())),
             _ => {
-                return Err(Refusal::Error(format!(
+                return Err(AdmissionError::Error(format!(
                     "ERR unknown command '{command}' on the Sentinel port; send it to the client port"
                 )));
             }
@@ -77,13 +77,13 @@ impl Turn<'_> {
     }
 
     /// Executes a subcommand of `SENTINEL`.
-    fn discover(&mut self, subcommand: &str, arguments: &[&[u8]]) -> Result<(), Refusal> {
+    fn discover(&mut self, subcommand: &str, arguments: &[&[u8]]) -> Result<(), AdmissionError> {
         let Engine::Cluster(cluster) = &self.server.engine else {
             unreachable!("--sentinel requires a cluster")
         };
         let name = &self.server.sentinel.name;
         let connection = &mut *self.connection;
-        let unknown = || Refusal::Error("ERR No such master with that name".to_owned());
+        let unknown = || AdmissionError::Error("ERR No such master with that name".to_owned());
         match (subcommand, arguments) {
             ("get-master-addr-by-name", [asked]) => match view::primary(cluster) {
                 Some(primary) if *asked == name.as_bytes() && view::is_primary_up(cluster) => {
@@ -105,7 +105,7 @@ impl Turn<'_> {
                 return Err(wrong_count(format!("sentinel|{subcommand}")));
             }
             _ => {
-                return Err(Refusal::Error(format!(
+                return Err(AdmissionError::Error(format!(
                     "ERR unknown subcommand '{subcommand}'. This server supports GET-MASTER-ADDR-BY-NAME, MASTERS, \
                      MASTER, REPLICAS and SENTINELS."
                 )));
@@ -115,8 +115,8 @@ impl Turn<'_> {
     }
 }
 
-fn wrong_count(command: String) -> Refusal {
-    Refusal::Error(Refused::Count(command).to_string())
+fn wrong_count(command: String) -> AdmissionError {
+    AdmissionError::Error(CommandError::Count(command).to_string())
 }
 
 fn write_list(connection: &mut Connection, nodes: &[Fields]) {

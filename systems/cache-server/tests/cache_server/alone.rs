@@ -148,8 +148,8 @@ fn empty_requests_are_ignored() {
 #[test]
 fn oversized_value_is_rejected_before_it_is_sent() {
     let server = Running::start();
-    let refused = "-ERR Protocol error: invalid bulk length\r\n";
-    assert_eq!(server.ask(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$629145600\r\n"), refused);
+    let rejected = "-ERR Protocol error: invalid bulk length\r\n";
+    assert_eq!(server.ask(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$629145600\r\n"), rejected);
     assert_eq!(server.ask(b"PING\r\n"), "+PONG\r\n");
 }
 

@@ -119,7 +119,7 @@ impl Cluster {
     pub(crate) fn served_by(&self, node: usize, requests: &[u8]) -> Option<String> {
         let said = self.nodes[node].try_ask(&[requests, b"PING\r\n"].concat()).ok()?;
         let replies = said.strip_suffix("+PONG\r\n")?;
-        (!is_refused(replies)).then(|| replies.to_owned())
+        (!is_rejected(replies)).then(|| replies.to_owned())
     }
 
     /// Sends a write until all three nodes have it, and returns the primary.
@@ -161,7 +161,7 @@ impl Cluster {
 }
 
 /// Whether one of these replies says that the node does not serve the slot at present.
-fn is_refused(replies: &str) -> bool {
+fn is_rejected(replies: &str) -> bool {
     replies.lines().any(|line| {
         ["-MOVED ", "-ASK ", "-CLUSTERDOWN ", "-READONLY ", "-MASTERDOWN ", "-LOADING "]
             .iter()
@@ -218,8 +218,8 @@ fn loss_of_all_copies_is_counted() {
 #[test]
 fn lost_node_is_replaced_immediately() {
     let mut cluster = Cluster::start();
-    let refused = cluster.forget(0, 0);
-    assert!(refused.contains("a node cannot forget itself"), "{refused}");
+    let rejected = cluster.forget(0, 0);
+    assert!(rejected.contains("a node cannot forget itself"), "{rejected}");
 
     let lost = cluster.write_to_all("SET key 1\r\n");
     let other = (lost + 1) % 3;
@@ -236,9 +236,9 @@ fn lost_node_is_replaced_immediately() {
     // as ambiguous.
     let name = format!("n{}", lost + 1);
     until("the number is not taken for a name", || {
-        let refused = cluster.forget(other, 3);
-        assert!(refused.starts_with("-ERR "), "{refused}");
-        refused.contains(&format!("--name {name}: use that name")).then_some(())
+        let rejected = cluster.forget(other, 3);
+        assert!(rejected.starts_with("-ERR "), "{rejected}");
+        rejected.contains(&format!("--name {name}: use that name")).then_some(())
     });
     assert_eq!(cluster.forget(other, lost), "+OK\r\n");
 }
@@ -275,17 +275,17 @@ fn unsupported_commands_and_long_values_are_rejected() {
         "+OK\r\n*2\r\n$1\r\nx\r\n$1\r\ny\r\n-CROSSSLOT Keys in request don't hash to the same slot\r\n\
          -ERR SELECT is not allowed in cluster mode\r\n"
     );
-    let refused = "-ERR Protocol error: invalid bulk length\r\n";
+    let rejected = "-ERR Protocol error: invalid bulk length\r\n";
     assert_eq!(
         cluster.nodes[0].ask(b"*3\r\n$3\r\nSET\r\n$4\r\n{a}1\r\n$33554433\r\n"),
-        refused,
+        rejected,
         "one byte more than 32 MiB"
     );
     let long =
         [&b"*3\r\n$3\r\nSET\r\n$4\r\n{a}1\r\n$33554432\r\n"[..], &vec![b'x'; 32 << 20], b"\r\n"].concat();
-    let refused = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)\r\n";
+    let rejected = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)\r\n";
     let request = [&long[..], b"APPEND {a}1 y\r\nSTRLEN {a}1\r\n"].concat();
-    assert_eq!(cluster.ask(&request), format!("+OK\r\n{refused}:33554432\r\n"));
+    assert_eq!(cluster.ask(&request), format!("+OK\r\n{rejected}:33554432\r\n"));
 }
 
 #[test]
@@ -342,7 +342,7 @@ fn tracking(cluster: &Cluster) -> (usize, TcpStream) {
         let mut client = cluster.nodes[node].connect();
         client.write_all(b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET key\r\nPING end\r\n").unwrap();
         let said = read_until(&mut client, &["$3\r\nend\r\n"])?;
-        (!is_refused(&said) && !said.contains("invalidate")).then_some((node, client))
+        (!is_rejected(&said) && !said.contains("invalidate")).then_some((node, client))
     })
 }
 

@@ -18,7 +18,7 @@ fn run_steps(steps: &[(&str, &str)]) {
         let mut out = Vec::new();
         match Command::parse(&words, now) {
             Ok(command) => store.execute(&command, now, &mut out),
-            Err(refused) => cache::reply::error(&mut out, &refused.to_string()),
+            Err(rejected) => cache::reply::error(&mut out, &rejected.to_string()),
         }
         assert_eq!(String::from_utf8(out).unwrap().replace("\r\n", "~"), *expected, "{command}");
     }

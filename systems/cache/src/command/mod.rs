@@ -202,7 +202,7 @@ impl Unit {
 
 /// Why a request is not a valid command.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Refused {
+pub enum CommandError {
     /// The command does not exist.
     #[error("ERR unknown command '{name}', with args beginning with: {arguments}")]
     Unknown {
@@ -312,14 +312,14 @@ impl Command {
     ///
     /// # Errors
     /// The request is not a valid command. Most error messages match Redis's.
-    pub fn parse(words: &[Bytes], now: Millis) -> Result<Command, Refused> {
+    pub fn parse(words: &[Bytes], now: Millis) -> Result<Command, CommandError> {
         let plain: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
         let spec = table::find(&plain)?;
         let name = &words[0];
         let arguments = &words[1..];
         let lower = spec.name.as_bytes();
         let add = |key: &Bytes, number: Option<i64>| {
-            number.map(|number| Command::IncrBy(key.clone(), number)).ok_or(Refused::Number)
+            number.map(|number| Command::IncrBy(key.clone(), number)).ok_or(CommandError::Number)
         };
         let clock = |name, unit, from| Clock { name, unit, from };
         let (seconds, millis, epoch) = (Unit::Seconds, Unit::Millis, Millis(0));
@@ -344,8 +344,8 @@ impl Command {
             (b"decr", [key]) => add(key, Some(-1))?,
             (b"incrby", [key, by]) => add(key, integer(by))?,
             (b"decrby", [key, by]) => {
-                let by = integer(by).ok_or(Refused::Number)?;
-                Command::IncrBy(key.clone(), by.checked_neg().ok_or(Refused::Overflow)?)
+                let by = integer(by).ok_or(CommandError::Number)?;
+                Command::IncrBy(key.clone(), by.checked_neg().ok_or(CommandError::Overflow)?)
             }
             (b"mget", [_, ..]) => Command::MGet(arguments.to_vec()),
             (b"mset", [_, _, ..]) if arguments.len().is_multiple_of(2) => {
@@ -377,7 +377,7 @@ impl Command {
             (b"dbsize", []) => Command::DbSize,
             (b"flushall" | b"flushdb", [] | [_]) => match arguments.first() {
                 Some(how) if !how.eq_ignore_ascii_case(b"sync") && !how.eq_ignore_ascii_case(b"async") => {
-                    return Err(Refused::Syntax);
+                    return Err(CommandError::Syntax);
                 }
                 _ => Command::FlushAll,
             },
@@ -395,7 +395,7 @@ impl Command {
     }
 
     /// Parses commands about the server, the connection or the cluster.
-    fn about_server(lower: &[u8], name: &Bytes, arguments: &[Bytes]) -> Result<Command, Refused> {
+    fn about_server(lower: &[u8], name: &Bytes, arguments: &[Bytes]) -> Result<Command, CommandError> {
         Ok(match (lower, arguments) {
             (b"ping", []) => Command::Ping(None),
             (b"ping", [text]) => Command::Ping(Some(text.clone())),
@@ -412,9 +412,9 @@ impl Command {
                 Command::Help(help)
             }
             (b"config", [what, ..]) if !what.eq_ignore_ascii_case(b"get") => {
-                return Err(Refused::Subcommand(shown(what), "CONFIG"));
+                return Err(CommandError::Subcommand(shown(what), "CONFIG"));
             }
-            (b"config", [_]) => return Err(Refused::Count("config|get".to_owned())),
+            (b"config", [_]) => return Err(CommandError::Count("config|get".to_owned())),
             (b"command", [what]) if what.eq_ignore_ascii_case(b"count") => Command::CommandCount,
             (b"command", [what, names @ ..]) if what.eq_ignore_ascii_case(b"info") => {
                 Command::CommandInfo(names.to_vec())
@@ -424,7 +424,7 @@ impl Command {
                 Command::CommandInfo(Vec::new())
             }
             (b"command", []) => Command::Command,
-            (b"command", [what, ..]) => return Err(Refused::Subcommand(shown(what), "COMMAND")),
+            (b"command", [what, ..]) => return Err(CommandError::Subcommand(shown(what), "COMMAND")),
             (b"cache", [what]) if what.eq_ignore_ascii_case(b"status") => Command::Status,
             (b"cache", [what]) if what.eq_ignore_ascii_case(b"digest") => Command::Digest,
             (b"cache", [what, options @ ..]) if what.eq_ignore_ascii_case(b"plan") => {
@@ -436,21 +436,21 @@ impl Command {
             {
                 Command::Request(request)
             }
-            (b"cache", [what, ..]) if help::is_subcommand("CACHE", what) => return Err(Refused::Syntax),
-            (b"cache", [what, ..]) => return Err(Refused::Subcommand(shown(what), "CACHE")),
+            (b"cache", [what, ..]) if help::is_subcommand("CACHE", what) => return Err(CommandError::Syntax),
+            (b"cache", [what, ..]) => return Err(CommandError::Subcommand(shown(what), "CACHE")),
             (b"wait", [replicas, timeout]) => match (integer(replicas), integer(timeout)) {
                 (Some(replicas), Some(timeout @ 0..)) => Command::WaitFor {
                     replicas: replicas.try_into().unwrap_or(0),
                     timeout: timeout.unsigned_abs(),
                 },
-                (Some(_), Some(_)) => return Err(Refused::Timeout),
-                _ => return Err(Refused::Number),
+                (Some(_), Some(_)) => return Err(CommandError::Timeout),
+                _ => return Err(CommandError::Number),
             },
-            (b"select", [number]) => Command::Select(integer(number).ok_or(Refused::Number)?),
+            (b"select", [number]) => Command::Select(integer(number).ok_or(CommandError::Number)?),
             (b"hello", words) => Command::Hello(session::hello(words)?),
-            (b"auth", [_]) => return Err(Refused::NoPassword),
+            (b"auth", [_]) => return Err(CommandError::NoPassword),
             (b"auth", [user, _]) if user == "default" => Command::Nothing,
-            (b"auth", [_, _]) => return Err(Refused::Password),
+            (b"auth", [_, _]) => return Err(CommandError::Password),
             (b"reset", []) => Command::Reset,
             (b"client", [_, ..]) => Command::Client(session::client(arguments)?),
             (b"subscribe", [_, ..]) => Command::Subscribe { is_on: true, channels: arguments.to_vec() },
@@ -459,9 +459,9 @@ impl Command {
             (b"asking" | b"readonly" | b"readwrite", []) => Command::Nothing,
             // Accept `FUNCTION FLUSH` as a no-op, because this server never has any functions to remove.
             (b"function", [what, ..]) if what.eq_ignore_ascii_case(b"flush") => Command::Nothing,
-            (b"function", _) => return Err(Refused::Other("ERR FUNCTION is not supported; use EVAL")),
+            (b"function", _) => return Err(CommandError::Other("ERR FUNCTION is not supported; use EVAL")),
             (b"quit", _) => Command::Quit,
-            _ => return Err(Refused::Count(shown(lower))),
+            _ => return Err(CommandError::Count(shown(lower))),
         })
     }
 }
@@ -476,7 +476,7 @@ pub fn shown(text: &[u8]) -> String {
     String::from_utf8_lossy(&text[..text.len().min(128)]).into_owned()
 }
 
-fn expire(key: &Bytes, words: &[&[u8]], clock: Clock<'_>) -> Result<Command, Refused> {
+fn expire(key: &Bytes, words: &[&[u8]], clock: Clock<'_>) -> Result<Command, CommandError> {
     let when = options::of_expire(&words[3..])?;
     let at = clock.any(words[2])?;
     Ok(if when == When::default() {
@@ -493,6 +493,6 @@ pub fn integer(text: &[u8]) -> Option<i64> {
 }
 
 /// Parses an integer argument like `integer`, but returns Redis's error on failure.
-pub fn number(text: &[u8]) -> Result<i64, Refused> {
-    integer(text).ok_or(Refused::Number)
+pub fn number(text: &[u8]) -> Result<i64, CommandError> {
+    integer(text).ok_or(CommandError::Number)
 }

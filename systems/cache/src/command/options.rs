@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Condition, Expires, Refused, Unit, When, number};
+use super::{CommandError, Condition, Expires, Unit, When, number};
 use crate::store::Millis;
 
 /// A parser for an expiry argument, which is a duration or a timestamp in the given unit. `name` is the
@@ -19,27 +19,27 @@ pub(crate) struct Clock<'a> {
 
 impl Clock<'_> {
     /// Parses an expiry time that may be in the past, in which case the command removes the key.
-    pub(crate) fn any(self, time: &[u8]) -> Result<Millis, Refused> {
+    pub(crate) fn any(self, time: &[u8]) -> Result<Millis, CommandError> {
         let after = number(time)?.checked_mul(self.unit.in_millis());
         let at = after.and_then(|after| i64::try_from(self.from.0).ok()?.checked_add(after));
-        let at = at.ok_or_else(|| Refused::Time(self.name.to_owned()))?;
+        let at = at.ok_or_else(|| CommandError::Time(self.name.to_owned()))?;
         Ok(Millis(at.try_into().unwrap_or(0)))
     }
 
     /// Parses a time that must be positive and in range.
-    pub(crate) fn positive(self, time: &[u8]) -> Result<Millis, Refused> {
+    pub(crate) fn positive(self, time: &[u8]) -> Result<Millis, CommandError> {
         let time = number(time)?;
         let at = time.checked_mul(self.unit.in_millis()).filter(|time| *time > 0);
         let at =
             at.filter(|time| i64::try_from(self.from.0).is_ok_and(|from| from.checked_add(*time).is_some()));
         at.and_then(|time| self.from.0.checked_add_signed(time))
             .map(Millis)
-            .ok_or_else(|| Refused::Time(self.name.to_owned()))
+            .ok_or_else(|| CommandError::Time(self.name.to_owned()))
     }
 }
 
 /// Parses the options of `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`.
-pub(crate) fn of_expire(options: &[&[u8]]) -> Result<When, Refused> {
+pub(crate) fn of_expire(options: &[&[u8]]) -> Result<When, CommandError> {
     let mut when = When::default();
     for option in options {
         match option.to_ascii_lowercase().as_slice() {
@@ -47,14 +47,14 @@ pub(crate) fn of_expire(options: &[&[u8]]) -> Result<When, Refused> {
             b"xx" => when.has_one = true,
             b"gt" => when.later = true,
             b"lt" => when.earlier = true,
-            _ => return Err(Refused::Option(String::from_utf8_lossy(option).into_owned())),
+            _ => return Err(CommandError::Option(String::from_utf8_lossy(option).into_owned())),
         }
     }
     if when.has_none && (when.has_one || when.later || when.earlier) {
-        return Err(Refused::Exclusive("NX and XX, GT or LT"));
+        return Err(CommandError::Exclusive("NX and XX, GT or LT"));
     }
     if when.later && when.earlier {
-        return Err(Refused::Exclusive("GT and LT"));
+        return Err(CommandError::Exclusive("GT and LT"));
     }
     Ok(when)
 }
@@ -68,7 +68,7 @@ pub(crate) struct Write<'a> {
 }
 
 impl Write<'_> {
-    pub(crate) fn expires(&self, name: &str, now: Millis) -> Result<Option<Expires>, Refused> {
+    pub(crate) fn expires(&self, name: &str, now: Millis) -> Result<Option<Expires>, CommandError> {
         let Some((option, time)) = self.expiry else { return Ok(None) };
         let unit = if option.starts_with('e') { Unit::Seconds } else { Unit::Millis };
         let from = if option.ends_with("at") { Millis(0) } else { now };
@@ -80,23 +80,23 @@ impl Write<'_> {
     }
 }
 
-pub(crate) fn of_set<'a>(options: &[&'a [u8]]) -> Result<Write<'a>, Refused> {
+pub(crate) fn of_set<'a>(options: &[&'a [u8]]) -> Result<Write<'a>, CommandError> {
     of_write(options, &["ex", "px", "exat", "pxat", "keepttl", "nx", "xx", "ifeq", "get"])
 }
 
-pub(crate) fn of_getex<'a>(options: &[&'a [u8]]) -> Result<Write<'a>, Refused> {
+pub(crate) fn of_getex<'a>(options: &[&'a [u8]]) -> Result<Write<'a>, CommandError> {
     of_write(options, &["ex", "px", "exat", "pxat", "persist"])
 }
 
-fn of_write<'a>(options: &[&'a [u8]], known: &[&'static str]) -> Result<Write<'a>, Refused> {
+fn of_write<'a>(options: &[&'a [u8]], known: &[&'static str]) -> Result<Write<'a>, CommandError> {
     let mut write = Write { condition: Condition::None, get: false, expiry: None };
     let mut options = options.iter();
     while let Some(option) = options.next() {
         let option = *known
             .iter()
             .find(|known| option.eq_ignore_ascii_case(known.as_bytes()))
-            .ok_or(Refused::Syntax)?;
-        let mut argument = || options.next().copied().ok_or(Refused::Syntax);
+            .ok_or(CommandError::Syntax)?;
+        let mut argument = || options.next().copied().ok_or(CommandError::Syntax);
         let is_only = write.expiry.is_none_or(|(before, _)| before == option);
         match (option, &write.condition) {
             ("get", _) => write.get = true,
@@ -107,7 +107,7 @@ fn of_write<'a>(options: &[&'a [u8]], known: &[&'static str]) -> Result<Write<'a
             }
             ("keepttl" | "persist", _) if is_only => write.expiry = Some((option, &[])),
             ("ex" | "px" | "exat" | "pxat", _) if is_only => write.expiry = Some((option, argument()?)),
-            _ => return Err(Refused::Syntax),
+            _ => return Err(CommandError::Syntax),
         }
     }
     Ok(write)
@@ -120,34 +120,37 @@ pub(crate) struct Scan<'a> {
     pub(crate) kind: Option<&'a [u8]>,
 }
 
-pub(crate) fn cursor(text: &[u8]) -> Result<usize, Refused> {
-    str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or(Refused::Other("ERR invalid cursor"))
+pub(crate) fn cursor(text: &[u8]) -> Result<usize, CommandError> {
+    str::from_utf8(text)
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .ok_or(CommandError::Other("ERR invalid cursor"))
 }
 
-pub(crate) fn of_scan<'a>(options: &[&'a [u8]], has_types: bool) -> Result<Scan<'a>, Refused> {
+pub(crate) fn of_scan<'a>(options: &[&'a [u8]], has_types: bool) -> Result<Scan<'a>, CommandError> {
     let mut scan = Scan { pattern: b"*", count: 10, kind: None };
     for pair in options.chunks(2) {
         match (&*pair[0].to_ascii_lowercase(), pair.get(1)) {
             (b"match", Some(pattern)) => scan.pattern = pattern,
             (b"type", Some(kind)) if has_types => scan.kind = Some(kind),
             (b"count", Some(count)) if let Ok(count @ 1..) = number(count)?.try_into() => scan.count = count,
-            _ => return Err(Refused::Syntax),
+            _ => return Err(CommandError::Syntax),
         }
     }
     Ok(scan)
 }
 
 /// Parses the timeout of a blocking command, in seconds. Zero means no limit.
-pub(crate) fn timeout(text: &[u8]) -> Result<Duration, Refused> {
+pub(crate) fn timeout(text: &[u8]) -> Result<Duration, CommandError> {
     let seconds =
-        crate::float::parse(text).ok_or(Refused::Other("ERR timeout is not a float or out of range"))?;
+        crate::float::parse(text).ok_or(CommandError::Other("ERR timeout is not a float or out of range"))?;
     if seconds < 0.0 {
-        return Err(Refused::Timeout);
+        return Err(CommandError::Timeout);
     }
     let timeout = Duration::try_from_secs_f64(seconds)
         .ok()
         .filter(|timeout| i64::try_from(timeout.as_millis()).is_ok());
-    timeout.ok_or(Refused::Other("ERR timeout is out of range"))
+    timeout.ok_or(CommandError::Other("ERR timeout is out of range"))
 }
 
 /// The arguments of `XREAD`. Routing, permission checks and execution all use this split, so they agree on

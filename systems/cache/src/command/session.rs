@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Refused, integer, shown};
+use super::{CommandError, integer, shown};
 
 /// The maximum number of nodes that a rebalance preview can add.
 const MAX_NEW: usize = 100;
@@ -127,20 +127,20 @@ impl Preview {
 }
 
 /// Parses the arguments of `CACHE PLAN`: any number of `ADD weight[:zone]` and `REMOVE id` pairs.
-pub(super) fn preview(words: &[Bytes]) -> Result<Preview, Refused> {
+pub(super) fn preview(words: &[Bytes]) -> Result<Preview, CommandError> {
     let mut preview = Preview::default();
     let (pairs, rest) = words.as_chunks::<2>();
     if !rest.is_empty() {
-        return Err(Refused::Syntax);
+        return Err(CommandError::Syntax);
     }
     for [option, value] in pairs {
         if option.eq_ignore_ascii_case(b"remove") {
             preview.remove.push(value.clone());
         } else if option.eq_ignore_ascii_case(b"add") && preview.add.len() < MAX_NEW {
             let node = Preview::new_node(&String::from_utf8_lossy(value));
-            preview.add.push(node.ok_or(Refused::Number)?);
+            preview.add.push(node.ok_or(CommandError::Number)?);
         } else {
-            return Err(Refused::Syntax);
+            return Err(CommandError::Syntax);
         }
     }
     Ok(preview)
@@ -158,13 +158,13 @@ pub(super) fn request(words: &[Bytes]) -> Option<Request> {
     })
 }
 
-pub(super) fn hello(words: &[Bytes]) -> Result<Hello, Refused> {
+pub(super) fn hello(words: &[Bytes]) -> Result<Hello, CommandError> {
     let mut hello = Hello::default();
     let Some((version, options)) = words.split_first() else { return Ok(hello) };
     hello.version = match integer(version) {
-        None => return Err(Refused::Protocol),
+        None => return Err(CommandError::Protocol),
         Some(version @ 2..=3) => u8::try_from(version).ok(),
-        Some(_) => return Err(Refused::NoProtocol),
+        Some(_) => return Err(CommandError::NoProtocol),
     };
     let mut options = options;
     loop {
@@ -178,21 +178,25 @@ pub(super) fn hello(words: &[Bytes]) -> Result<Hello, Refused> {
             // strips the `AUTH` option before it calls this parser.
             [option, user, _, rest @ ..] if option.eq_ignore_ascii_case(b"auth") => {
                 if user != "default" {
-                    return Err(Refused::Password);
+                    return Err(CommandError::Password);
                 }
                 rest
             }
-            [option, ..] => return Err(Refused::Hello(shown(option))),
+            [option, ..] => return Err(CommandError::Hello(shown(option))),
         };
     }
 }
 
 /// Checks that a connection name has no spaces and no special characters.
-fn client_name(name: &Bytes) -> Result<Bytes, Refused> {
-    if name.iter().all(|byte| (b'!'..=b'~').contains(byte)) { Ok(name.clone()) } else { Err(Refused::Name) }
+fn client_name(name: &Bytes) -> Result<Bytes, CommandError> {
+    if name.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
+        Ok(name.clone())
+    } else {
+        Err(CommandError::Name)
+    }
 }
 
-pub(super) fn client(words: &[Bytes]) -> Result<Client, Refused> {
+pub(super) fn client(words: &[Bytes]) -> Result<Client, CommandError> {
     let (name, arguments) = subcommand("client", words)?;
     Ok(match (name.as_slice(), arguments) {
         (b"id", []) => Client::Id,
@@ -202,7 +206,7 @@ pub(super) fn client(words: &[Bytes]) -> Result<Client, Refused> {
         (b"tracking", [switch, options @ ..]) => Client::Tracking(tracking(switch, options)?),
         (b"caching", [answer]) if answer.eq_ignore_ascii_case(b"yes") => Client::Caching(true),
         (b"caching", [answer]) if answer.eq_ignore_ascii_case(b"no") => Client::Caching(false),
-        (b"caching", [_]) => return Err(Refused::Syntax),
+        (b"caching", [_]) => return Err(CommandError::Syntax),
         (b"getredir", []) => Client::GetRedirect,
         (b"trackinginfo", []) => Client::TrackingInfo,
         (
@@ -210,11 +214,11 @@ pub(super) fn client(words: &[Bytes]) -> Result<Client, Refused> {
             | b"trackinginfo",
             _,
         ) => return Err(count("client", &name)),
-        _ => return Err(Refused::Subcommand(shown(&words[0]), "CLIENT")),
+        _ => return Err(CommandError::Subcommand(shown(&words[0]), "CLIENT")),
     })
 }
 
-fn tracking(switch: &Bytes, options: &[Bytes]) -> Result<TrackingOptions, Refused> {
+fn tracking(switch: &Bytes, options: &[Bytes]) -> Result<TrackingOptions, CommandError> {
     let mut parsed =
         TrackingOptions { is_on: switch.eq_ignore_ascii_case(b"on"), ..TrackingOptions::default() };
     let mut options = options;
@@ -231,21 +235,21 @@ fn tracking(switch: &Bytes, options: &[Bytes]) -> Result<TrackingOptions, Refuse
                 rest
             }
             (None, [value, rest @ ..]) if option.eq_ignore_ascii_case(b"redirect") => {
-                let client = integer(value).ok_or(Refused::Number)?;
+                let client = integer(value).ok_or(CommandError::Number)?;
                 if parsed.redirect.is_some() {
-                    return Err(Refused::Redirects);
+                    return Err(CommandError::Redirects);
                 }
                 // Map negative IDs to 0, which no connection uses.
                 parsed.redirect = Some(client.try_into().unwrap_or(0));
                 rest
             }
-            _ => return Err(Refused::Syntax),
+            _ => return Err(CommandError::Syntax),
         };
     }
-    if parsed.is_on || switch.eq_ignore_ascii_case(b"off") { Ok(parsed) } else { Err(Refused::Syntax) }
+    if parsed.is_on || switch.eq_ignore_ascii_case(b"off") { Ok(parsed) } else { Err(CommandError::Syntax) }
 }
 
-pub(super) fn cluster(words: &[Bytes]) -> Result<Cluster, Refused> {
+pub(super) fn cluster(words: &[Bytes]) -> Result<Cluster, CommandError> {
     let (name, arguments) = subcommand("cluster", words)?;
     Ok(match (name.as_slice(), arguments) {
         (b"slots", []) => Cluster::Slots,
@@ -258,26 +262,26 @@ pub(super) fn cluster(words: &[Bytes]) -> Result<Cluster, Refused> {
             return Err(count("cluster", &name));
         }
         (b"failover", _) => {
-            return Err(Refused::Other(
+            return Err(CommandError::Other(
                 "ERR CLUSTER FAILOVER is not supported: failover is automatic, and a node hands over its \
                  shards when it receives SIGTERM",
             ));
         }
         (b"replicas" | b"slaves" | b"replicate", _) => {
-            return Err(Refused::Other(
+            return Err(CommandError::Other(
                 "ERR replicas are assigned per shard, not per node: see CACHE LOCATE <key> and \
                  `cache-server status`",
             ));
         }
-        _ => return Err(Refused::Subcommand(shown(&words[0]), "CLUSTER")),
+        _ => return Err(CommandError::Subcommand(shown(&words[0]), "CLUSTER")),
     })
 }
 
-fn subcommand<'a>(command: &str, words: &'a [Bytes]) -> Result<(Vec<u8>, &'a [Bytes]), Refused> {
-    let (name, arguments) = words.split_first().ok_or_else(|| Refused::Count(command.to_owned()))?;
+fn subcommand<'a>(command: &str, words: &'a [Bytes]) -> Result<(Vec<u8>, &'a [Bytes]), CommandError> {
+    let (name, arguments) = words.split_first().ok_or_else(|| CommandError::Count(command.to_owned()))?;
     Ok((name.to_ascii_lowercase(), arguments))
 }
 
-fn count(command: &str, name: &[u8]) -> Refused {
-    Refused::Count(format!("{command}|{}", String::from_utf8_lossy(name)))
+fn count(command: &str, name: &[u8]) -> CommandError {
+    CommandError::Count(format!("{command}|{}", String::from_utf8_lossy(name)))
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 pub use self::list::TABLE;
 pub use super::help::{Help, help};
 use super::options::StreamRead;
-use super::{Refused, integer, options, shown};
+use super::{CommandError, integer, options, shown};
 use crate::store::commands::collections::streams;
 use crate::store::commands::{Call, Done, keys};
 
@@ -213,25 +213,25 @@ impl Spec {
 ///
 /// # Errors
 /// Fails if the command is unknown or has the wrong number of arguments.
-pub fn find(words: &[&[u8]]) -> Result<&'static Spec, Refused> {
+pub fn find(words: &[&[u8]]) -> Result<&'static Spec, CommandError> {
     let spec = named(words[0]).ok_or_else(|| unknown(words))?;
     let (has, needs) = (words.len() as u64, spec.arity.unsigned_abs());
     if has == needs || spec.arity < 0 && has > needs {
         Ok(spec)
     } else {
-        Err(Refused::Count(spec.name.to_owned()))
+        Err(CommandError::Count(spec.name.to_owned()))
     }
 }
 
 #[cold]
-fn unknown(words: &[&[u8]]) -> Refused {
+fn unknown(words: &[&[u8]]) -> CommandError {
     let name = shown(words[0]);
     match UNSUPPORTED
         .iter()
         .find(|(_, names)| names.split(' ').any(|known| known.eq_ignore_ascii_case(&name)))
     {
-        Some((what, _)) => Refused::LeftOut(name, what),
-        None => Refused::Unknown {
+        Some((what, _)) => CommandError::LeftOut(name, what),
+        None => CommandError::Unknown {
             name,
             arguments: words[1..]
                 .iter()

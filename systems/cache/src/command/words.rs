@@ -20,7 +20,7 @@ impl Command {
         let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
         match (!words.is_empty()).then(|| table::find(&words)) {
             Some(Ok(spec)) => return Some(Context::plain(now, out, |context| call(spec, &words, context))),
-            Some(Err(refused)) => reply::error(out.bytes(), &refused.to_string()),
+            Some(Err(rejected)) => reply::error(out.bytes(), &rejected.to_string()),
             None if *self == Command::Quit => reply::status(out.bytes(), "OK"),
             None => reply::list(out.bytes(), 0),
         }

@@ -146,8 +146,8 @@ fn log_and_snapshot_formats_are_stable() {
         other.restore(&mut [bytes].into_iter()).unwrap();
         assert_eq!(other, machine);
     }
-    let refused = machine.restore(&mut [Bytes::from_static(&[10])].into_iter());
-    assert_eq!(refused.unwrap_err().0, "the map of the cache: version 10, and this build reads 1 to 9");
+    let rejected = machine.restore(&mut [Bytes::from_static(&[10])].into_iter());
+    assert_eq!(rejected.unwrap_err().0, "the map of the cache: version 10, and this build reads 1 to 9");
 }
 
 /// Every release ignores a truncated entry. An unknown variant or trailing bytes suggest a later release.

@@ -14,7 +14,7 @@ use raft::Bugs;
 
 use super::*;
 use crate::map::{Incarnation, Map, Shard};
-use crate::replication::{Frame, Outcome, Progress, Refused, Wait};
+use crate::replication::{Frame, MessageError, Outcome, Progress, Wait};
 use crate::slots::{SLOTS, slot};
 use crate::{Command, Millis};
 
@@ -151,8 +151,8 @@ impl TestCluster {
                 let (_, incarnation, message) = messages.pop_front().unwrap();
                 match process.node.receive_frame(*from, incarnation, message) {
                     Ok(()) => {}
-                    Err(Refused::Missing(why)) => panic!("nothing was lost: {why}"),
-                    Err(Refused::Fault(why)) => panic!("{why}"),
+                    Err(MessageError::Missing(why)) => panic!("nothing was lost: {why}"),
+                    Err(MessageError::Fault(why)) => panic!("{why}"),
                 }
             }
         }

@@ -68,8 +68,8 @@ use raft::{Bugs, Index, NodeId};
 pub use early::Asked;
 pub use message::{Action, Frame, Hello, Parcel, Update};
 pub use primary::{Outcome, Progress, Wait};
-pub use replica::Refused;
-pub use router::Refusal;
+pub use replica::MessageError;
+pub use router::AdmissionError;
 pub use window::transfer_allowance;
 
 use crate::bug::Bug;

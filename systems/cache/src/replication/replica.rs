@@ -21,7 +21,7 @@ pub(super) const MAX_BACKLOG_PER_BATCH: usize = 256 << 10;
 
 /// The reason why a message was rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Refused {
+pub enum MessageError {
     /// A batch is missing, so the stream has to be restarted.
     #[error(transparent)]
     Missing(#[from] Missing),
@@ -52,7 +52,7 @@ impl Node {
         from: NodeId,
         incarnation: Incarnation,
         message: Frame,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), MessageError> {
         // Ignore messages unless both the sender and this process are currently registered.
         if !self.is_registered() || self.map.incarnation(from) != Some(incarnation) {
             return Ok(());
@@ -66,7 +66,7 @@ impl Node {
         }
     }
 
-    fn take(&mut self, from: NodeId, batch: Parcel) -> Result<(), Refused> {
+    fn take(&mut self, from: NodeId, batch: Parcel) -> Result<(), MessageError> {
         let Some(peer) = self.peers.get_mut(&from) else { return Ok(()) };
         peer.is_owed = true;
         if batch.number <= peer.taken {

@@ -26,7 +26,7 @@ const NOT_ENABLED: &str = "TRYAGAIN lists, sets and sorted sets are not enabled 
 
 /// The reason why a command wasn't executed. Nothing was changed, and no reply was written.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Refusal {
+pub enum AdmissionError {
     /// The client gets this error.
     Error(String),
     /// The command should be retried after the next tick. Its shard is paused for a change of primary, or
@@ -39,10 +39,10 @@ pub enum Refusal {
 fn common_slot<'a>(
     known: Option<u16>,
     mut keys: impl Iterator<Item = &'a [u8]>,
-) -> Result<Option<u16>, Refusal> {
+) -> Result<Option<u16>, AdmissionError> {
     keys.try_fold(known, |known, key| match (known, slot(key)) {
         (Some(known), slot) if known != slot => {
-            Err(Refusal::Error("CROSSSLOT Keys in request don't hash to the same slot".to_owned()))
+            Err(AdmissionError::Error("CROSSSLOT Keys in request don't hash to the same slot".to_owned()))
         }
         (_, slot) => Ok(Some(slot)),
     })
@@ -54,13 +54,13 @@ impl Node {
         &self,
         known: Option<u16>,
         keys: impl Iterator<Item = &'a [u8]>,
-    ) -> Result<Option<u16>, Refusal> {
+    ) -> Result<Option<u16>, AdmissionError> {
         if self.map.is_unsharded() { Ok(Some(0)) } else { common_slot(known, keys) }
     }
 
     /// Returns the slot in which to execute a command. Returns `None` for a command that needs no shard, such
     /// as `PING`, or that spans all shards.
-    fn route(&self, spec: &Spec, words: &[&[u8]], database: usize) -> Result<Option<u16>, Refusal> {
+    fn route(&self, spec: &Spec, words: &[&[u8]], database: usize) -> Result<Option<u16>, AdmissionError> {
         if self.map.is_unsharded() {
             // Route every command that uses data to the only shard. That includes keyless commands such as
             // `DBSIZE`, but not `PING`.
@@ -68,7 +68,7 @@ impl Node {
             return Ok(uses_data.then_some(0));
         }
         if database != 0 {
-            return Err(Refusal::Error(ONLY_DATABASE_0.to_owned()));
+            return Err(AdmissionError::Error(ONLY_DATABASE_0.to_owned()));
         }
         common_slot(None, spec.keys(words))
     }
@@ -80,17 +80,17 @@ impl Node {
         spec: &Spec,
         words: &[&[u8]],
         context: &mut Context<'_>,
-    ) -> Result<Option<Wait>, Refusal> {
+    ) -> Result<Option<Wait>, AdmissionError> {
         self.recheck_memory(context.now);
         if let Some(slot) = self.route(spec, words, context.database)? {
             self.admit(slot, spec.writes())?;
             if spec.has(table::STREAM | table::WRITES) && !self.map.has_streams() {
-                return Err(Refusal::Error(
+                return Err(AdmissionError::Error(
                     "TRYAGAIN streams are not enabled in this cluster yet".to_owned(),
                 ));
             }
             if spec.has(table::COLLECTION | table::WRITES) && !self.map.has_collections() {
-                return Err(Refusal::Error(NOT_ENABLED.to_owned()));
+                return Err(AdmissionError::Error(NOT_ENABLED.to_owned()));
             }
             let shard = self.shard_of_slot(slot);
             let has_changed = self.execute_on_shard(shard, spec, words, context);
@@ -112,8 +112,8 @@ impl Node {
         match command.as_call(now, out, |spec, words, context| self.call(spec, words, context)) {
             None => Outcome::Replied(None),
             Some(Ok(wait)) => Outcome::Replied(wait),
-            Some(Err(Refusal::Later)) => Outcome::Later(command),
-            Some(Err(Refusal::Error(text))) => {
+            Some(Err(AdmissionError::Later)) => Outcome::Later(command),
+            Some(Err(AdmissionError::Error(text))) => {
                 reply::error(out.bytes(), &text);
                 Outcome::Replied(None)
             }
@@ -121,8 +121,8 @@ impl Node {
     }
 
     /// Checks that commands for this slot can be executed in this pass.
-    pub fn admit(&self, slot: u16, writes: bool) -> Result<(), Refusal> {
-        self.refusal(self.shard_of_slot(slot), slot, writes).map_or(Ok(()), Err)
+    pub fn admit(&self, slot: u16, writes: bool) -> Result<(), AdmissionError> {
+        self.rejection(self.shard_of_slot(slot), slot, writes).map_or(Ok(()), Err)
     }
 
     /// True if this pass has changed so much data that further writes are rejected.
@@ -209,7 +209,7 @@ impl Node {
         spec: &Spec,
         words: &[&[u8]],
         context: &mut Context<'_>,
-    ) -> Result<Option<Wait>, Refusal> {
+    ) -> Result<Option<Wait>, AdmissionError> {
         let mut shards: Vec<usize> = (0..self.shards.len()).filter(|shard| self.leads(*shard)).collect();
         let mut words = words.to_vec();
         let mut cursor = 0;
@@ -227,7 +227,7 @@ impl Node {
             words[1] = b"0";
             words.extend([&b"COUNT"[..], b"9223372036854775807"]);
         }
-        shards.iter().find_map(|shard| self.refusal(*shard, 0, spec.writes())).map_or(Ok(()), Err)?;
+        shards.iter().find_map(|shard| self.rejection(*shard, 0, spec.writes())).map_or(Ok(()), Err)?;
         let from = context.out.out.len();
         let mut replies = Vec::new();
         let mut all = None::<Wait>;
@@ -262,14 +262,14 @@ impl Node {
     /// True if this process would execute a command for `shard` now. `writes` says whether the command is a
     /// write.
     pub fn serves(&self, shard: usize, writes: bool) -> bool {
-        self.refusal(shard, 0, writes).is_none()
+        self.rejection(shard, 0, writes).is_none()
     }
 
     /// Returns the reason why this process can't execute a command for the shard now, if any.
-    fn refusal(&self, shard: usize, slot: u16, writes: bool) -> Option<Refusal> {
+    fn rejection(&self, shard: usize, slot: u16, writes: bool) -> Option<AdmissionError> {
         let known = &self.map.shards[shard];
         let is_unsharded = self.map.is_unsharded();
-        let error = |text: &str| Some(Refusal::Error(text.to_owned()));
+        let error = |text: &str| Some(AdmissionError::Error(text.to_owned()));
         let Some(lead) = &self.shards[shard].lead else {
             let primary = known.primary.filter(|primary| *primary != self.id && self.is_registered());
             let address = primary.and_then(|primary| self.map.nodes.get(&primary)).map(|node| &node.address);
@@ -291,7 +291,7 @@ impl Node {
         let is_throttled =
             self.memory.throttles_writes || lead.joining.as_ref().is_some_and(Joining::throttles_writes);
         if lead.is_paused() || writes && is_throttled {
-            return Some(Refusal::Later);
+            return Some(AdmissionError::Later);
         }
         if writes && known.members.len() < self.map.min_in_sync {
             return error("NOREPLICAS Not enough good replicas to write.");

@@ -56,10 +56,10 @@ pub(crate) struct Restore {
 
 impl Restore {
     pub(crate) fn run(self) -> Result<String, Failure> {
-        let (members, mut identity) = self.place().map_err(Failure::wrong)?;
+        let (members, mut identity) = self.place().map_err(Failure::usage)?;
         let target = self.data_dir.clone().unwrap_or_else(|| format!("{}.events", self.name).into());
         if fs::read_dir(&target).map_or(target.exists(), |mut entries| entries.next().is_some()) {
-            return Err(Failure::wrong(format!(
+            return Err(Failure::usage(format!(
                 "--data-dir {}: this directory is not empty\n  hint: choose a new or empty directory",
                 target.display()
             )));
@@ -107,7 +107,7 @@ impl Restore {
             return Ok(warning.to_owned());
         }
         let skipped = store.skip_positions(count, stamp);
-        let position = skipped.map_err(|why| Failure::wrong(format!("--bump-position {count}: {why}")))?;
+        let position = skipped.map_err(|why| Failure::usage(format!("--bump-position {count}: {why}")))?;
         Ok(format!("new events start after position {position}"))
     }
 
@@ -130,7 +130,7 @@ impl Restore {
         } else if from.is_dir() {
             Err(Failure::damaged(format!("{}: this directory has no complete backup", from.display())))
         } else {
-            Err(Failure::wrong(format!("{}: there is no such directory", from.display())))
+            Err(Failure::usage(format!("{}: there is no such directory", from.display())))
         }
     }
 

@@ -51,12 +51,12 @@ impl Backup {
     fn lock(&self) -> Result<File, Failure> {
         let folder = &self.folder;
         if folder.join(Identity::FILE).exists() {
-            return Err(Failure::wrong(format!("{}: this is a node's data directory", folder.display())));
+            return Err(Failure::usage(format!("{}: this is a node's data directory", folder.display())));
         }
         fs::create_dir_all(folder).map_err(at(folder))?;
         let lock = File::open(folder).map_err(at(folder))?;
         let in_use = |_| {
-            Failure::wrong(format!(
+            Failure::usage(format!(
                 "{}: another backup or a scavenge is using this directory",
                 folder.display()
             ))
@@ -118,7 +118,7 @@ impl Backup {
             return Ok(());
         }
         let folder = self.folder.display();
-        Err(Failure::wrong(format!(
+        Err(Failure::usage(format!(
             "{folder}: the backup in this directory has events that this store does not have; use another \
              directory"
         )))

@@ -116,7 +116,7 @@ impl One {
         if groups.len() > 1 {
             let streams: Vec<&str> = groups.iter().map(|group| &group.stream[..]).collect();
             let streams = streams.join(", ");
-            return Err(Failure::wrong(format!(
+            return Err(Failure::usage(format!(
                 "several streams have a group `{name}`; choose one with --stream: {streams}"
             )));
         }

@@ -107,7 +107,7 @@ impl Failure {
     }
 
     /// Creates the failure for invalid arguments.
-    pub(crate) fn wrong(why: String) -> Failure {
+    pub(crate) fn usage(why: String) -> Failure {
         Failure { why, code: crate::WRONG }
     }
 

@@ -223,7 +223,7 @@ impl AuthAction {
         let is_enabled = match self {
             AuthAction::Enable(node) => {
                 if node.login().is_none() {
-                    return Err(Failure::wrong(
+                    return Err(Failure::usage(
                         "pass the --user and --password-file of a member of $admins; to create one, run \
                          `event-store user add admin --group '$admins' --new-password-file FILE`"
                             .to_owned(),

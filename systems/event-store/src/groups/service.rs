@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use events::access::{AccessError, Caller, Role};
 use events::group::{Change, Definition, Group, GroupId, MAX_GROUPS, Start};
-use events::{Refusal, Reply, View};
+use events::{Reply, StoreError, View};
 use tonic::{Code, Request, Response, Status, Streaming};
 use wire::event_store::client::Empty;
 use wire::event_store::client::groups::persistent_subscriptions_server::PersistentSubscriptions;
@@ -35,7 +35,7 @@ impl Groups {
     ) -> Result<Result<(), Option<u64>>, Status> {
         match self.node.streams.writer.propose(caller, command).await {
             Ok(Reply::Done { .. }) => Ok(Ok(())),
-            Ok(Reply::Refused(Refusal::Unexpected { last, .. })) => Ok(Err(last)),
+            Ok(Reply::Refused(StoreError::Unexpected { last, .. })) => Ok(Err(last)),
             Ok(other) => Err(Status::internal(format!("unexpected response to a group change: {other:?}"))),
             Err(why) => Err(self.node.streams.redirect.apply(why.into()).await),
         }

@@ -77,7 +77,7 @@ impl Listings {
         let size = |fold: &Fold| fold.memory().max(MIN_ENTRY_SIZE);
         let taken: u64 = all.iter().map(|(other, _)| size(other)).sum();
         let has_room = taken.saturating_add(size(&fold)) <= self.most;
-        let refused = if has_room {
+        let rejected = if has_room {
             all.push_back((fold, until));
             None
         } else {
@@ -85,7 +85,7 @@ impl Listings {
         };
         drop(all);
         // Free the discarded states outside the lock, because freeing a large state is slow.
-        drop((before, refused));
+        drop((before, rejected));
         let listings = self.clone();
         tokio::spawn(async move {
             sleep_until(until).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use events::access::{AuthStore, Caller, Role};
 use events::cursor::Source;
-use events::{Archive, EventId, Expected, Files, Refusal, State, View};
+use events::{Archive, EventId, Expected, Files, State, StoreError, View};
 use node::Handle;
 use projections::past::{Moment, state_at};
 use projections::registry::{Change, Entry, Named, STREAM};
@@ -294,7 +294,7 @@ impl Service {
             let events = append.writes.into_iter().flat_map(|write| write.events).collect();
             match self.writer.append(caller, STREAM.into(), expected, events).await {
                 Ok((_, position)) => return Ok((true, position)),
-                Err(Error::Refused(Refusal::Unexpected { .. }, _)) => {}
+                Err(Error::Refused(StoreError::Unexpected { .. }, _)) => {}
                 Err(why) => return Err(why.into()),
             }
         }

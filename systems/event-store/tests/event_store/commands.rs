@@ -40,8 +40,8 @@ async fn events_can_be_appended_and_read_on_the_command_line() {
         ("append $all placed 7", "$all is reserved"),
         ("append $projections placed 7", "only be changed through the service events.v1.Projections"),
     ] {
-        let refusal = server.refusal(arguments, "");
-        assert!(refusal.contains(why), "{arguments}: {refusal}");
+        let rejection = server.rejection(arguments, "");
+        assert!(rejection.contains(why), "{arguments}: {rejection}");
     }
 }
 
@@ -79,7 +79,7 @@ async fn control_characters_in_names_are_escaped() {
         let output = Command::new(program).args(arguments).args(["--url", &url]).output().unwrap();
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
-    assert!(server.refusal("query fails", "").contains("in stream `a\\u001b[2J\\u000a\\u202eb`"));
+    assert!(server.rejection("query fails", "").contains("in stream `a\\u001b[2J\\u000a\\u202eb`"));
     for arguments in [
         &["projection", "list"][..],
         &["verify"],

@@ -105,12 +105,12 @@ async fn request_with_an_unknown_option_is_rejected() {
     let contents =
         [append_req::Content::Options(options), append_req::Content::ProposedMessage(event(2, "2"))];
     let contents = contents.map(|content| AppendReq { content: Some(content) });
-    let refused = client.append(futures_util::stream::iter(contents)).await.unwrap_err();
-    assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
+    let rejected = client.append(futures_util::stream::iter(contents)).await.unwrap_err();
+    assert_eq!(rejected.code(), Code::InvalidArgument, "{rejected}");
     let options =
         tombstone_req::Options { stream_identifier: Some(name("a")), expected_stream_revision: None };
-    let refused = client.tombstone(TombstoneReq { options: Some(options) }).await.unwrap_err();
-    assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
+    let rejected = client.tombstone(TombstoneReq { options: Some(options) }).await.unwrap_err();
+    assert_eq!(rejected.code(), Code::InvalidArgument, "{rejected}");
     let mut filtered = of_stream("a", 0);
     filtered.options.as_mut().unwrap().filter_option =
         Some(FilterOption::Filter(read_req::FilterOptions::default()));

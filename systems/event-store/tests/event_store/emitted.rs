@@ -135,17 +135,17 @@ async fn foreign_event_in_output_stops_only_its_projection() {
     append(&mut client, "emitted-mails-1", vec![event(1, "{}")]).await.unwrap();
     server.create(MAILS);
     server.create("name = 'count'\n[[rule]]\ncount = 'events'");
-    let refusal = server.refusal("query mails", "");
+    let rejection = server.rejection("query mails", "");
     let why = "`mails` has stopped at position 1, event `Tested` in stream `emitted-mails-1`: the projection did not emit this event into its output";
-    assert!(refusal.contains(why), "{refusal}");
+    assert!(rejection.contains(why), "{rejection}");
     assert_eq!(server.answer("query count --key all"), r#"{"events":1}"#);
-    assert!(server.refusal("projection resume mails", "").contains("Replace it with a version that"));
+    assert!(server.rejection("projection resume mails", "").contains("Replace it with a version that"));
     poll(|| server.metric("event_store_stopped_projections"), |stopped| *stopped == 1);
     // Now that the projection exists, clients can't write to its output stream.
-    let refused = append(&mut client, "emitted-mails-1", vec![event(2, "{}")]).await.unwrap_err();
+    let rejected = append(&mut client, "emitted-mails-1", vec![event(2, "{}")]).await.unwrap_err();
     assert!(
-        refused.message().contains("the output of a projection, and only that projection can write to it"),
-        "{refused}"
+        rejected.message().contains("the output of a projection, and only that projection can write to it"),
+        "{rejected}"
     );
 }
 
@@ -158,19 +158,19 @@ async fn replacement_says_where_its_output_begins() {
     assert_eq!(created.stdout, expected.as_bytes(), "{created:?}");
     let customer = |number| event(number, &format!(r#"{{"customer":{number}}}"#));
     append(&mut client, "a", vec![customer(1), event(2, "{}"), customer(3)]).await.unwrap();
-    assert!(server.refusal("query mails", "").contains("position 3"));
+    assert!(server.rejection("query mails", "").contains("position 3"));
     let skipping = MAILS.replace("emit.type", "on_error = 'skip'\nemit.type");
-    let refusal = server.refusal("projection replace -", &skipping);
+    let rejection = server.rejection("projection replace -", &skipping);
     assert!(
-        refusal.contains("has emitted nothing for the events from position 3 on. Add `emit_from = 3`"),
-        "{refusal}"
+        rejection.contains("has emitted nothing for the events from position 3 on. Add `emit_from = 3`"),
+        "{rejection}"
     );
     let from = format!("emit_from = 3\n{skipping}");
     let replaced = server.run("projection replace -", &from);
     let expected = "mails: replaced; it emits events into the stream emitted-mails-2\n";
     assert_eq!(replaced.stdout, expected.as_bytes(), "{replaced:?}");
-    let refusal = server.refusal("projection replace -", &format!("{from}# 2"));
-    assert!(refusal.contains("`emit_from` is still that of the current version"), "{refusal}");
+    let rejection = server.rejection("projection replace -", &format!("{from}# 2"));
+    assert!(rejection.contains("`emit_from` is still that of the current version"), "{rejection}");
     let emitted = poll(|| server.answer("read emitted-mails-*"), |emitted| emitted.lines().count() >= 2);
     let customers: Vec<Value> = emitted
         .lines()

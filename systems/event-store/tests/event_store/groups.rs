@@ -102,8 +102,8 @@ async fn group_on_a_category_resumes_after_a_kill() {
         Code::AlreadyExists
     );
     let mut consumer = Consumer::connect(&mut client, "$ce-order").await.unwrap();
-    let refused = Consumer::connect(&mut client, "$ce-order").await.err().unwrap();
-    assert!(refused.message().starts_with("Maximum subscriptions reached"), "{refused}");
+    let rejected = Consumer::connect(&mut client, "$ce-order").await.err().unwrap();
+    assert!(rejected.message().starts_with("Maximum subscriptions reached"), "{rejected}");
 
     // Append three events. Ack the first, park the second, and leave the third unacknowledged.
     for number in 1..=3 {
@@ -202,9 +202,9 @@ async fn rejected_append_lists_every_violated_check() {
     };
     let mut client = StreamsServiceClient::new(channel(&server));
 
-    let refused =
+    let rejected =
         client.append_records(request([("order-1", 7), ("payment-1", -1), ("stock", -4)])).await.unwrap_err();
-    let details = wire::event_store::client::Status::decode(refused.details()).unwrap().details.unwrap();
+    let details = wire::event_store::client::Status::decode(rejected.details()).unwrap().details.unwrap();
     let violations = Violations::decode(details.value).unwrap().violations.into_iter();
     let found: Vec<_> =
         violations.map(|one| (one.check_index, one.stream_state.unwrap().actual_state)).collect();

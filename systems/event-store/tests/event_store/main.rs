@@ -143,9 +143,9 @@ async fn bad_requests_are_rejected_and_change_nothing() {
         ("a", vec![ProposedMessage { id: None, ..event(2, "2") }], "no valid ID"),
         ("a", vec![ProposedMessage { metadata: [].into(), ..event(2, "2") }], r#"no "type""#),
     ] {
-        let refused = append(&mut client, stream, events).await.unwrap_err();
-        assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
-        assert!(refused.message().contains(why), "{refused}");
+        let rejected = append(&mut client, stream, events).await.unwrap_err();
+        assert_eq!(rejected.code(), Code::InvalidArgument, "{rejected}");
+        assert!(rejected.message().contains(why), "{rejected}");
     }
     let mut filtered = all(AllFrom::Start, 10);
     let regex = read_req::filter_options::Expression { regex: "a(?=b)".to_owned(), prefix: Vec::new() };
@@ -153,10 +153,10 @@ async fn bad_requests_are_rejected_and_change_nothing() {
         filter: Some(read_req::filter_options::Filter::EventType(regex)),
         ..read_req::FilterOptions::default()
     }));
-    let refused = read(&mut client, filtered).await.unwrap_err();
-    assert!(refused.message().contains("look-around, including look-ahead"), "{refused}");
-    let refused = read(&mut client, ReadReq { options: None }).await.unwrap_err();
-    assert_eq!(refused.code(), Code::InvalidArgument);
+    let rejected = read(&mut client, filtered).await.unwrap_err();
+    assert!(rejected.message().contains("look-around, including look-ahead"), "{rejected}");
+    let rejected = read(&mut client, ReadReq { options: None }).await.unwrap_err();
+    assert_eq!(rejected.code(), Code::InvalidArgument);
     assert_eq!(read(&mut client, all(AllFrom::At(900), 10)).await.unwrap(), [], "beyond the end");
     assert_eq!(read(&mut client, of_stream("a", 900)).await.unwrap(), [], "beyond the end");
     assert_eq!(read(&mut client, all(AllFrom::Start, 10)).await.unwrap().len(), 1);
@@ -230,8 +230,8 @@ async fn missing_features_are_not_silent() {
     let server = Running::start();
     let mut client = server.client().await;
     for stream in ["$bc-7", "$idx-ce-orders", "$persistentsubscription-a::b-checkpoint"] {
-        let refused = read(&mut client, of_stream(stream, 0)).await.unwrap_err();
-        assert!(refused.message().contains(&format!("`{stream}` is not supported")), "{refused}");
+        let rejected = read(&mut client, of_stream(stream, 0)).await.unwrap_err();
+        assert!(rejected.message().contains(&format!("`{stream}` is not supported")), "{rejected}");
     }
     append(&mut client, "$$a", vec![event(1, r#"{"$acl":{"$r":"$op"}}"#)]).await.unwrap();
     server.until_logged("`$op` is not a built-in role");
@@ -314,8 +314,8 @@ async fn metrics_count_what_clients_did() {
     }
     append(&mut client, "b", vec![event(7, "1"), event(8, "2")]).await.unwrap();
     // This append is rejected, because event 8 is already in the stream but event 9 is new.
-    let refused = append(&mut client, "b", vec![event(8, "2"), event(9, "3")]).await.unwrap();
-    assert!(matches!(refused, append_resp::Result::WrongExpectedVersion(_)), "{refused:?}");
+    let rejected = append(&mut client, "b", vec![event(8, "2"), event(9, "3")]).await.unwrap();
+    assert!(matches!(rejected, append_resp::Result::WrongExpectedVersion(_)), "{rejected:?}");
     assert_eq!(read(&mut client, all(AllFrom::Start, 4)).await.unwrap().len(), 4);
     let mut follow = all(AllFrom::Start, 0);
     let subscription = CountOption::Subscription(read_req::SubscriptionOptions {});

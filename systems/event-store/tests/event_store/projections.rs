@@ -51,13 +51,13 @@ impl Running {
 
     /// Repeats a query of a stuck projection until the error contains `text`.
     fn stays_behind(&self, arguments: &str, text: &str) {
-        let refusal = || {
+        let rejection = || {
             let output = self.run(arguments, "");
-            let refusal = String::from_utf8_lossy(&output.stderr).into_owned();
-            assert!(output.status.code() == Some(1) && refusal.contains(BEHIND), "{arguments}: {output:?}");
-            refusal
+            let rejection = String::from_utf8_lossy(&output.stderr).into_owned();
+            assert!(output.status.code() == Some(1) && rejection.contains(BEHIND), "{arguments}: {output:?}");
+            rejection
         };
-        poll(refusal, |refusal| refusal.contains(text));
+        poll(rejection, |rejection| rejection.contains(text));
     }
 
     /// Polls until the last line of `projection list` consists of `words`. Polling is needed because the list
@@ -75,7 +75,7 @@ impl Running {
     }
 
     /// Runs a subcommand that must fail, and returns its stderr.
-    pub(super) fn refusal(&self, arguments: &str, input: &str) -> String {
+    pub(super) fn rejection(&self, arguments: &str, input: &str) -> String {
         let output = self.run_when_caught_up(arguments, input);
         assert_eq!(
             (output.status.code(), &output.stdout[..]),
@@ -115,8 +115,8 @@ async fn queries_see_the_present_and_the_past() {
         ("query totals --as-of 1970-01-02T00:00:00Z", "the time is before the first event"),
         ("query totals --as-of 2100-01-01T00:00:00Z", "the time is in the future"),
     ] {
-        let refusal = server.refusal(arguments, "");
-        assert!(refusal.contains(why), "{arguments}: {refusal}");
+        let rejection = server.rejection(arguments, "");
+        assert!(rejection.contains(why), "{arguments}: {rejection}");
     }
     for (definition, why) in [
         (
@@ -125,8 +125,8 @@ async fn queries_see_the_present_and_the_past() {
         ),
         ("name = 'other'\n[[rule]]\ncont = 'events'", "standard input: line 3: unknown field `cont`"),
     ] {
-        let refusal = server.refusal("projection create -", definition);
-        assert!(refusal.contains(why), "{refusal}");
+        let rejection = server.rejection("projection create -", definition);
+        assert!(rejection.contains(why), "{rejection}");
     }
 }
 
@@ -160,10 +160,10 @@ async fn projection_can_be_paused_replaced_and_deleted() {
     append(&mut client, "a", vec![amount(1), amount(51)]).await.unwrap();
     server.answer("projection pause totals");
     append(&mut client, "a", vec![amount(101)]).await.unwrap();
-    let refusal = server.refusal("query totals --key a01", "");
+    let rejection = server.rejection("query totals --key a01", "");
     assert!(
-        refusal.contains("`totals` is paused; ask for its state as of a position, or resume it"),
-        "{refusal}"
+        rejection.contains("`totals` is paused; ask for its state as of a position, or resume it"),
+        "{rejection}"
     );
     assert_eq!(server.answer("query totals --key a01 --as-of 3"), r#"{"events":2,"total":52}"#);
     server.answer("projection resume totals");
@@ -180,7 +180,7 @@ async fn projection_can_be_paused_replaced_and_deleted() {
     }
     assert!(
         server
-            .refusal("projection replace -", "name = 'x'\n[[rule]]\ncount = 'n'")
+            .rejection("projection replace -", "name = 'x'\n[[rule]]\ncount = 'n'")
             .contains("unknown projection `x`")
     );
 
@@ -198,16 +198,18 @@ async fn projection_can_be_paused_replaced_and_deleted() {
 
     let mut client = server.client().await;
     for stream in ["$projections", "$$$projections"] {
-        let refused = append(&mut client, stream, vec![event(7, "{}")]).await.unwrap_err();
+        let rejected = append(&mut client, stream, vec![event(7, "{}")]).await.unwrap_err();
         assert!(
-            refused.message().contains("only be changed through the service events.v1.Projections"),
-            "{refused}"
+            rejected.message().contains("only be changed through the service events.v1.Projections"),
+            "{rejected}"
         );
     }
 
     server.answer("projection delete totals");
     assert!(
-        server.refusal("query totals --key a01", "").contains("unknown projection `totals`; there are none")
+        server
+            .rejection("query totals --key a01", "")
+            .contains("unknown projection `totals`; there are none")
     );
     assert_eq!(server.answer("projection list"), "there are no projections");
 }
@@ -221,7 +223,7 @@ async fn projection_that_fails_stops_alone() {
     append(&mut client, "a", vec![amount(1), event(2, r#"{"account":"a01"}"#), amount(3)]).await.unwrap();
     assert_eq!(server.answer("query all --key all"), r#"{"events":3}"#);
     let why = "`totals` has stopped at position 4, event `Tested` in stream `a`: it has no data.amount";
-    assert!(server.refusal("query totals --key a01", "").contains(why));
+    assert!(server.rejection("query totals --key a01", "").contains(why));
     assert!(server.answer("projection list").contains("it has no data.amount"));
     assert_eq!(server.answer("query totals --key a01 --as-of 3"), r#"{"events":1,"total":1}"#);
 }
@@ -240,10 +242,10 @@ async fn projection_that_outgrows_its_memory_stops_alone() {
     }
     let why = "`large` has stopped at position 6, event `Tested` in stream `a`: with it, the state would take more than 1 MiB of memory";
     for _ in 0..2 {
-        assert!(server.refusal("query large", "").contains(why));
+        assert!(server.rejection("query large", "").contains(why));
         assert_eq!(server.answer("query small --key all"), r#"{"events":5}"#);
         assert!(server.answer("projection list --digest").contains("--max-projection-state"));
-        assert!(server.refusal("query large --as-of 7", "").contains("`large` had stopped at position 6"));
+        assert!(server.rejection("query large --as-of 7", "").contains("`large` had stopped at position 6"));
         assert!(server.answer("query large --as-of 3").len() > 300_000);
         assert!(server.answer("verify").contains("no damage up to position 7"));
         server.kill_and_restart(&limit);
@@ -265,8 +267,8 @@ async fn record_that_is_too_large_is_not_returned() {
         append(&mut client, "a", vec![event(number, &large)]).await.unwrap();
     }
     for arguments in ["query large", "query large --key all"] {
-        let refusal = server.refusal(arguments, "");
-        assert!(refusal.contains("a record exceeds the response limit of 32 MiB"), "{refusal}");
+        let rejection = server.rejection(arguments, "");
+        assert!(rejection.contains("a record exceeds the response limit of 32 MiB"), "{rejection}");
     }
 }
 

@@ -81,7 +81,7 @@ async fn stopped_or_unknown_projection_is_an_error() {
         ("projection rebuild total", "unknown projection `total`; known: totals"),
         ("projection snapshots ../totals", "unknown projection `../totals`"),
     ] {
-        let error = server.refusal(arguments, "");
+        let error = server.rejection(arguments, "");
         assert!(error.contains(expected), "{arguments}: {error}");
     }
 }

@@ -8,7 +8,7 @@ use raft::{Entry, Membership, StateMachine};
 
 use super::{AccessError, LEVEL, RESETS_LEVEL};
 use crate::command::Command;
-use crate::reply::{Refusal, Reply};
+use crate::reply::{Reply, StoreError};
 use crate::snapshot::Frozen;
 use crate::store::{Store, required_level};
 
@@ -67,7 +67,7 @@ impl StateMachine for AuthStore {
         let store = &mut self.0;
         let logged = match store.prepare(entry, command) {
             Ok(logged) => logged,
-            Err(why) => return Ok(store.refuse(entry, Refusal::Malformed(why))),
+            Err(why) => return Ok(store.reject(entry, StoreError::Malformed(why))),
         };
         // The node that accepted the request may have had outdated permissions, so only this check is
         // authoritative.

@@ -13,13 +13,13 @@ use crate::event::EventId;
 use crate::expected::Expected;
 use crate::links::{is_computed, link};
 use crate::recent::hash;
-use crate::reply::{Refusal, Reply};
+use crate::reply::{Reply, StoreError};
 use crate::store::Store;
 
 /// A client's request to change a group.
 ///
 /// `Create` is rejected if the group exists or there are too many groups. The other changes are rejected if
-/// the group doesn't exist. The error is [`Refusal::Unexpected`], whose `last` is the existing group's
+/// the group doesn't exist. The error is [`StoreError::Unexpected`], whose `last` is the existing group's
 /// version, if any.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -168,12 +168,12 @@ impl Group {
     }
 }
 
-fn unexpected(id: &GroupId, found: Option<&Group>) -> Refusal {
-    Refusal::Unexpected { stream: id.to_string().into(), last: found.map(Group::version), since: 0 }
+fn unexpected(id: &GroupId, found: Option<&Group>) -> StoreError {
+    StoreError::Unexpected { stream: id.to_string().into(), last: found.map(Group::version), since: 0 }
 }
 
 impl Store {
-    pub(crate) fn change_group(&mut self, entry: &Entry, command: Command) -> Result<Reply, Refusal> {
+    pub(crate) fn change_group(&mut self, entry: &Entry, command: Command) -> Result<Reply, StoreError> {
         match command {
             Command::Change(Change::Create { definition, start: next }) => {
                 let existing = self.view.groups.get(definition.id.to_string().as_bytes());
@@ -217,7 +217,7 @@ impl Store {
         Ok(Reply::Done { revisions: Vec::new(), position: self.view.position() })
     }
 
-    fn record_progress(&mut self, entry: &Entry, progress: Progress) -> Result<(), Refusal> {
+    fn record_progress(&mut self, entry: &Entry, progress: Progress) -> Result<(), StoreError> {
         let Progress { id, version, write, next, replayed, parked } = progress;
         let mut group = self.existing_group(&id)?;
         // Reject progress from an older version of the group, because an update may have changed where the
@@ -266,7 +266,7 @@ impl Store {
         self.view.last_group_version
     }
 
-    fn existing_group(&self, id: &GroupId) -> Result<Group, Refusal> {
+    fn existing_group(&self, id: &GroupId) -> Result<Group, StoreError> {
         self.view.group(id).cloned().ok_or_else(|| unexpected(id, None))
     }
 

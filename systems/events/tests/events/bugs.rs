@@ -7,7 +7,7 @@ use bytes::Bytes;
 use events::cursor::{Begin, Page, Source};
 use events::{
     Append, Archive, Bug, Command, Cursor, Damaged, EventId, Expected, Files, Limits, NewEvent, NoFiles,
-    Refusal, Reply, Store, View, Write,
+    Reply, Store, StoreError, View, Write,
 };
 use raft::machine::Attachment;
 use raft::{Bugs, Entry, EntryId, Payload, StateMachine as _, Wall};
@@ -77,7 +77,7 @@ fn expectation_before_log() {
     // This append expects a revision that is now stale. The store rejects it, unless the bug has checked it
     // against the old view `seen`.
     let late = Append { writes: append(Expected::Exactly(0), &[3]).writes, checks: Vec::new() };
-    assert!(matches!(apply(&mut store, 3, late.clone()), Reply::Refused(Refusal::Unexpected { .. })));
+    assert!(matches!(apply(&mut store, 3, late.clone()), Reply::Refused(StoreError::Unexpected { .. })));
     assert!(matches!(apply(&mut store, 4, late.checked_before_log(&seen).unwrap()), Reply::Done { .. }));
     append(Expected::NoStream, &[4]).checked_before_log(&seen).unwrap_err();
 }

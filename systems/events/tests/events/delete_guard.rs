@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use events::access::{AuthStore, Caller};
 use events::cursor::{Begin, Request, Source};
-use events::{Append, Command, Expected, Refusal, Reply, Write, delete_guard};
+use events::{Append, Command, Expected, Reply, StoreError, Write, delete_guard};
 use proptest::prelude::*;
 use proptest::sample::select;
 use raft::StateMachine as _;
@@ -214,7 +214,7 @@ fn marker_that_precedes_the_stream_deletes_its_events_only_with_the_guard() {
         // must stay 0, so that old logs replay to the same state.
         let append = Append { writes: Vec::new(), checks: vec![("a".into(), Expected::NoStream)] };
         let reply = node.apply(&Command::Append(append).encode(None));
-        let Reply::Refused(Refusal::Unexpected { since, .. }) = reply else { panic!("{reply:?}") };
+        let Reply::Refused(StoreError::Unexpected { since, .. }) = reply else { panic!("{reply:?}") };
         assert_eq!(since, if has_guard { 2 } else { 0 });
     }
 }

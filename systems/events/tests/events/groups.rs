@@ -9,7 +9,7 @@ use events::filter::Field;
 use events::group::{
     Action, Change, ConsumerId, Definition, Dispatcher, FilterText, GroupId, Settings, Start, Strategy,
 };
-use events::{Command, Delete, EventId, Expected, Refusal, Reply};
+use events::{Command, Delete, EventId, Expected, Reply, StoreError};
 use raft::{Now, StateMachine as _};
 
 use crate::testing::Node;
@@ -516,7 +516,10 @@ fn checkpoint_of_a_deleted_group_is_rejected() {
     leader.wait(2);
 
     let create = Change::Create { definition: definition("jobs", |_| {}), start: 0 }.encode();
-    assert!(matches!(leader.node.apply(&create), Reply::Refused(Refusal::Unexpected { last: Some(_), .. })));
+    assert!(matches!(
+        leader.node.apply(&create),
+        Reply::Refused(StoreError::Unexpected { last: Some(_), .. })
+    ));
     leader.node.apply(&Change::Delete { id: leader.id.clone() }.encode());
     leader.node.restart();
     leader.node.apply(&create);

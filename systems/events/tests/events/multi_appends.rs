@@ -1,7 +1,7 @@
 //! An append to several streams takes effect in all of them, or in none.
 
 use events::cursor::{Begin, Request, Source};
-use events::{Command, Condition, Delete, EventId, Expected, Refusal, Reply};
+use events::{Command, Condition, Delete, EventId, Expected, Reply, StoreError};
 use raft::StateMachine as _;
 
 use crate::testing::Node;
@@ -27,7 +27,7 @@ fn events_of_several_streams_keep_their_order() {
     append.events.extend(node.events(&[("c", "x", "5")]).events);
     assert!(matches!(
         node.apply(&Command::MultiAppend(append).encode(None)),
-        Reply::Refused(Refusal::Unexpected { .. })
+        Reply::Refused(StoreError::Unexpected { .. })
     ));
     assert_eq!(all_data(&node), b"1234");
 }
@@ -61,6 +61,6 @@ fn each_condition_holds_in_its_states_only() {
     let before = node.store.position();
     let command =
         Command::MultiAppend(node.events(&[("a", "x", "1"), ("tombstoned", "x", "2")])).encode(None);
-    assert_eq!(node.apply(&command), Reply::Refused(Refusal::Deleted("tombstoned".into())));
+    assert_eq!(node.apply(&command), Reply::Refused(StoreError::Deleted("tombstoned".into())));
     assert_eq!(node.store.position(), before);
 }

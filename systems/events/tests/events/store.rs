@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use events::cursor::{Absent, Begin, Source};
 use events::{
-    Append, Archive, Command, Cursor, Delete, Event, EventId, Expected, Limits, NewEvent, NoFiles, Refusal,
-    Reply, Store, Write,
+    Append, Archive, Command, Cursor, Delete, Event, EventId, Expected, Limits, NewEvent, NoFiles, Reply,
+    Store, StoreError, Write,
 };
 use raft::{Entry, EntryId, Payload, StateMachine as _, Wall};
 
@@ -43,7 +43,7 @@ fn done(revision: u64, position: u64) -> Reply {
 }
 
 fn unexpected(last: Option<u64>, since: u64) -> Reply {
-    Reply::Refused(Refusal::Unexpected { stream: "a".into(), last, since })
+    Reply::Refused(StoreError::Unexpected { stream: "a".into(), last, since })
 }
 
 /// The types of the events that a reader of a stream sees.
@@ -62,7 +62,7 @@ fn seen(store: &Store, stream: &'static str, now: u64) -> Result<Vec<u8>, Absent
 #[test]
 fn expectation_decides_whether_events_are_appended() {
     use Expected::{Any, Exactly, Exists, NoStream};
-    let deleted = || Reply::Refused(Refusal::Deleted("a".into()));
+    let deleted = || Reply::Refused(StoreError::Deleted("a".into()));
     for (expected, missing, present, after_delete) in [
         (Any, done(0, 1), done(2, 3), done(2, 5)),
         (NoStream, done(0, 1), unexpected(Some(1), 0), done(2, 5)),
@@ -217,7 +217,7 @@ fn deleted_stream_continues_after_its_old_events() {
 
 #[test]
 fn only_permanent_deletion_works_without_a_stream() {
-    let deleted = || Reply::Refused(Refusal::Deleted("a".into()));
+    let deleted = || Reply::Refused(StoreError::Deleted("a".into()));
     let nothing = |position| Reply::Done { revisions: Vec::new(), position };
     let mut store = Store::new();
     assert_eq!(delete(&mut store, "a", Expected::Any, false), unexpected(None, 0));
@@ -256,7 +256,7 @@ fn malformed_command_changes_nothing() {
         for length in 0..whole.len() {
             let mut store = Store::new();
             let reply = store.apply(&entry(1), &whole.slice(..length));
-            assert!(matches!(reply, Reply::Refused(Refusal::Malformed(_))), "{length} bytes");
+            assert!(matches!(reply, Reply::Refused(StoreError::Malformed(_))), "{length} bytes");
             assert_eq!(store, Store::new());
         }
     }
@@ -305,7 +305,7 @@ fn replies_are_decoded_as_they_were_encoded() {
         Reply::Done { revisions: vec![Some(7), None], position: 9 },
         unexpected(None, 0),
         unexpected(Some(0), 8),
-        Reply::Refused(Refusal::Deleted("a".into())),
+        Reply::Refused(StoreError::Deleted("a".into())),
         Reply::Members,
     ] {
         let mut bytes = Vec::new();

@@ -23,7 +23,7 @@ pub use timers::{Leadership, LeaseTimers};
 
 use crate::bug::Bug;
 use crate::command::{DeleteRange, Keys, LeaseId};
-use crate::reply::{Answer, Refusal};
+use crate::reply::{Answer, KvError};
 use crate::store::Store;
 
 /// The maximum lease TTL in seconds, as in etcd.
@@ -69,8 +69,8 @@ pub(crate) struct Leases {
 }
 
 impl Leases {
-    pub(crate) fn get(&self, id: LeaseId) -> Result<Lease, Refusal> {
-        self.by_id.get(&id.0.to_be_bytes()).copied().ok_or(Refusal::LeaseNotFound)
+    pub(crate) fn get(&self, id: LeaseId) -> Result<Lease, KvError> {
+        self.by_id.get(&id.0.to_be_bytes()).copied().ok_or(KvError::LeaseNotFound)
     }
 
     pub(crate) fn insert(&mut self, lease: Lease) {
@@ -124,11 +124,11 @@ impl Leases {
 }
 
 impl Store {
-    pub(crate) fn change_leases(&mut self, command: &LeaseCommand) -> Result<Answer, Refusal> {
+    pub(crate) fn change_leases(&mut self, command: &LeaseCommand) -> Result<Answer, KvError> {
         match *command {
-            LeaseCommand::Grant(LeaseId::NONE, _) => Err(Refusal::LeaseNotFound),
-            LeaseCommand::Grant(_, seconds) if seconds > LONGEST_LEASE => Err(Refusal::LeaseTooLong),
-            LeaseCommand::Grant(id, _) if self.leases.get(id).is_ok() => Err(Refusal::LeaseExists),
+            LeaseCommand::Grant(LeaseId::NONE, _) => Err(KvError::LeaseNotFound),
+            LeaseCommand::Grant(_, seconds) if seconds > LONGEST_LEASE => Err(KvError::LeaseTooLong),
+            LeaseCommand::Grant(id, _) if self.leases.get(id).is_ok() => Err(KvError::LeaseExists),
             LeaseCommand::Grant(id, seconds) => Ok(self.leases.start(id, seconds)),
             LeaseCommand::Renew(id) => {
                 let lease = self.leases.get(id)?;

@@ -4,7 +4,7 @@
 use crate::strategies::{key, keys, put, txn};
 use bytes::Bytes;
 use kv::{
-    Command, Comparison, Condition, DeleteRange, Keys, LeaseId, Operand, Put, Range, Refusal, Step, Txn,
+    Command, Comparison, Condition, DeleteRange, Keys, KvError, LeaseId, Operand, Put, Range, Step, Txn,
     check,
 };
 use proptest::collection::vec;
@@ -57,8 +57,8 @@ fn writes_twice(branch: &[Step]) -> bool {
     })
 }
 
-fn expected(txn: &Txn) -> Result<(), Refusal> {
-    if writes_twice(&txn.success) || writes_twice(&txn.failure) { Err(Refusal::DuplicateKey) } else { Ok(()) }
+fn expected(txn: &Txn) -> Result<(), KvError> {
+    if writes_twice(&txn.success) || writes_twice(&txn.failure) { Err(KvError::DuplicateKey) } else { Ok(()) }
 }
 
 /// Generates mostly range deletes, which may nest, touch or overlap, and a few puts.
@@ -115,7 +115,7 @@ fn empty_key_is_rejected_everywhere() {
         Command::DeleteRange(DeleteRange { keys: Keys::From(Bytes::new()), previous: false }),
     ];
     for command in hidden {
-        assert_eq!(check::command(&command, check::MAX_OPS), Err(Refusal::EmptyKey), "{command:?}");
+        assert_eq!(check::command(&command, check::MAX_OPS), Err(KvError::EmptyKey), "{command:?}");
     }
 }
 
@@ -123,7 +123,7 @@ fn empty_key_is_rejected_everywhere() {
 fn nested_txns_share_the_limit_of_128_ops() {
     let reads = |count| vec![Step::Range(Range::of(Keys::One(Bytes::from_static(b"a")))); count];
     assert_eq!(check::command(&success(reads(128)), check::MAX_OPS), Ok(()));
-    assert_eq!(check::command(&success(reads(129)), check::MAX_OPS), Err(Refusal::TooManyOps));
+    assert_eq!(check::command(&success(reads(129)), check::MAX_OPS), Err(KvError::TooManyOps));
 
     let nested = |outer: usize, inner: usize| {
         let mut steps = reads(outer - 1);
@@ -131,7 +131,7 @@ fn nested_txns_share_the_limit_of_128_ops() {
         success(steps)
     };
     assert_eq!(check::command(&nested(64, 64), check::MAX_OPS), Ok(()));
-    assert_eq!(check::command(&nested(64, 65), check::MAX_OPS), Err(Refusal::TooManyOps));
+    assert_eq!(check::command(&nested(64, 65), check::MAX_OPS), Err(KvError::TooManyOps));
 }
 
 #[test]
@@ -143,10 +143,10 @@ fn deletes_may_overlap_but_not_with_a_put() {
     assert_eq!(check::command(&success(vec![delete("a", "c"), put_of("c")]), check::MAX_OPS), Ok(()));
     assert_eq!(
         check::command(&success(vec![delete("a", "c"), put_of("b")]), check::MAX_OPS),
-        Err(Refusal::DuplicateKey)
+        Err(KvError::DuplicateKey)
     );
     assert_eq!(
         check::command(&success(vec![put_of("b"), delete("a", "c")]), check::MAX_OPS),
-        Err(Refusal::DuplicateKey)
+        Err(KvError::DuplicateKey)
     );
 }

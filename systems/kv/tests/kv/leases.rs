@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kv::{
-    Alarm, AlarmCause, Answer, Command, Compactor, DeleteRange, Keys, Leadership, LeaseCommand, LeaseId,
-    LeaseTimers, Put, Query, Range, Refusal, Retention, Revision, Store, codec,
+    Alarm, AlarmCause, Answer, Command, Compactor, DeleteRange, Keys, KvError, Leadership, LeaseCommand,
+    LeaseId, LeaseTimers, Put, Query, Range, Retention, Revision, Store, codec,
 };
 use proptest::prelude::*;
 use raft::{Entry, EntryId, Mono, NodeId, Payload, StateMachine as _, Term, Wall};
@@ -57,7 +57,7 @@ fn lease_expiry_deletes_keys_in_one_revision() {
     assert_eq!(timers.tick(&store, led_by(1, 1), at(9.9)), None);
     let expiry = timers.tick(&store, led_by(1, 1), at(10.0));
     assert_eq!((apply(&mut store, 1, expiry), store.revision()), (0, Revision(4)));
-    assert_eq!(store.execute(&put("a", LEASE)).result, Err(Refusal::LeaseNotFound));
+    assert_eq!(store.execute(&put("a", LEASE)).result, Err(KvError::LeaseNotFound));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn new_leader_restarts_lease_timers() {
 fn alarm_stops_growth_until_it_is_removed() {
     let (mut store, alarm) = (leased().0, Alarm { member: 1, cause: AlarmCause::NoSpace });
     store.execute(&Command::Alarm { alarm, is_on: true });
-    assert_eq!(store.execute(&put("c", LEASE)).result, Err(Refusal::NoSpace));
+    assert_eq!(store.execute(&put("c", LEASE)).result, Err(KvError::NoSpace));
     let delete = Command::DeleteRange(DeleteRange { keys: Keys::One("a".into()), previous: false });
     for command in [
         delete,

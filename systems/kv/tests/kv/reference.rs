@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use crate::strategies::{Ask, ask};
 use bytes::Bytes;
 use kv::{
-    Answer, Command, Comparison, Condition, Deleted, KeyValue, Keys, Kvs, LeaseId, Operand, Order, Put,
-    Query, Range, Refusal, Replaced, Reply, Revision, SortBy, Step, Store, Txn, TxnAnswer, codec,
+    Answer, Command, Comparison, Condition, Deleted, KeyValue, Keys, KvError, Kvs, LeaseId, Operand, Order,
+    Put, Query, Range, Replaced, Reply, Revision, SortBy, Step, Store, Txn, TxnAnswer, codec,
 };
 use proptest::prelude::*;
 use raft::{Entry, EntryId, Payload, StateMachine, Wall};
@@ -105,9 +105,9 @@ impl Reference {
         Reply { revision: Revision(self.revision()), result }
     }
 
-    fn read(&mut self, txn: &Txn) -> Result<Answer, Refusal> {
+    fn read(&mut self, txn: &Txn) -> Result<Answer, KvError> {
         let answer = self.run(&Step::Txn(txn.clone()))?;
-        if self.compacted >= 0 && self.reads_below_zero(txn) { Err(Refusal::Compacted) } else { Ok(answer) }
+        if self.compacted >= 0 && self.reads_below_zero(txn) { Err(KvError::Compacted) } else { Ok(answer) }
     }
 
     fn reads_below_zero(&self, txn: &Txn) -> bool {
@@ -118,7 +118,7 @@ impl Reference {
         })
     }
 
-    fn run(&mut self, step: &Step) -> Result<Answer, Refusal> {
+    fn run(&mut self, step: &Step) -> Result<Answer, KvError> {
         let mut draft = self.draft();
         let answer = self.step(&mut draft, step)?;
         if draft.changed {
@@ -127,7 +127,7 @@ impl Reference {
         Ok(answer)
     }
 
-    fn step(&self, draft: &mut Draft, step: &Step) -> Result<Answer, Refusal> {
+    fn step(&self, draft: &mut Draft, step: &Step) -> Result<Answer, KvError> {
         Ok(match step {
             Step::Range(range) => Answer::Range(self.range(draft, range)?),
             Step::Put(put) => Answer::Put(draft.put(put)?),
@@ -143,7 +143,7 @@ impl Reference {
         })
     }
 
-    fn txn(&self, draft: &mut Draft, txn: &Txn) -> Result<TxnAnswer, Refusal> {
+    fn txn(&self, draft: &mut Draft, txn: &Txn) -> Result<TxnAnswer, KvError> {
         let succeeded = txn.conditions.iter().all(|condition| holds(&draft.before, condition));
         let mut answers = Vec::new();
         for step in if succeeded { &txn.success } else { &txn.failure } {
@@ -153,11 +153,11 @@ impl Reference {
         Ok(TxnAnswer { succeeded, answers })
     }
 
-    fn range(&self, draft: &Draft, range: &Range) -> Result<Kvs, Refusal> {
+    fn range(&self, draft: &Draft, range: &Range) -> Result<Kvs, KvError> {
         let map = match usize::try_from(range.revision.0) {
             Err(_) | Ok(0) => &draft.now,
-            Ok(past) if past >= self.pasts.len() => return Err(Refusal::FutureRevision),
-            Ok(_) if range.revision.0 < self.compacted => return Err(Refusal::Compacted),
+            Ok(past) if past >= self.pasts.len() => return Err(KvError::FutureRevision),
+            Ok(_) if range.revision.0 < self.compacted => return Err(KvError::Compacted),
             Ok(past) => &self.pasts[past],
         };
         let mut kvs: Vec<KeyValue> =
@@ -204,12 +204,12 @@ impl Reference {
         Ok(Kvs { kvs, more, count })
     }
 
-    fn compact(&mut self, revision: i64) -> Result<(), Refusal> {
+    fn compact(&mut self, revision: i64) -> Result<(), KvError> {
         if revision > self.revision() {
-            return Err(Refusal::FutureRevision);
+            return Err(KvError::FutureRevision);
         }
         if revision <= self.compacted {
-            return Err(Refusal::Compacted);
+            return Err(KvError::Compacted);
         }
         self.compacted = revision;
         Ok(())
@@ -217,17 +217,17 @@ impl Reference {
 }
 
 impl Draft {
-    fn put(&mut self, put: &Put) -> Result<Replaced, Refusal> {
+    fn put(&mut self, put: &Put) -> Result<Replaced, KvError> {
         let old = self.now.get(&put.key).cloned();
         if put.lease.is_some_and(|lease| lease.0 != 0) {
-            return Err(Refusal::LeaseNotFound);
+            return Err(KvError::LeaseNotFound);
         }
         let (value, lease) = match (&old, put.value.clone(), put.lease) {
             (_, Some(value), Some(lease)) => (value, lease),
             (Some(old), value, lease) => {
                 (value.unwrap_or_else(|| old.value.clone()), lease.unwrap_or(old.lease))
             }
-            (None, ..) => return Err(Refusal::KeyNotFound),
+            (None, ..) => return Err(KvError::KeyNotFound),
         };
         let next = Revision(self.revision + 1);
         let new = KeyValue {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use kv::{
-    Answer, Command, Comparison, Condition, DeleteRange, Deleted, KeyValue, Keys, Kvs, LeaseId, Operand,
-    Order, Put, Query, Range, ReadOnly, Refusal, Revision, Sort, SortBy, Step, Store, Txn, TxnAnswer, codec,
+    Answer, Command, Comparison, Condition, DeleteRange, Deleted, KeyValue, Keys, KvError, Kvs, LeaseId,
+    Operand, Order, Put, Query, Range, ReadOnly, Revision, Sort, SortBy, Step, Store, Txn, TxnAnswer, codec,
 };
 use raft::{Entry, EntryId, Payload, StateMachine, Wall};
 
@@ -26,7 +26,7 @@ fn delete(store: &mut Store, key: &'static str) -> i64 {
     reply.revision.0
 }
 
-fn compact(store: &mut Store, revision: i64) -> Result<Answer, Refusal> {
+fn compact(store: &mut Store, revision: i64) -> Result<Answer, KvError> {
     store.execute(&Command::Compact(Revision(revision))).result
 }
 
@@ -34,7 +34,7 @@ fn all() -> Range {
     Range::of(Keys::From(Bytes::from_static(b"\0")))
 }
 
-fn read(store: &Store, range: Range) -> Result<Kvs, Refusal> {
+fn read(store: &Store, range: Range) -> Result<Kvs, KvError> {
     store.query(&Query::Range(range)).result.map(|answer| match answer {
         Answer::Range(kvs) => kvs,
         other => panic!("expected a range result, got {other:?}"),
@@ -45,7 +45,7 @@ fn get(store: &Store, key: &'static str) -> Option<KeyValue> {
     get_at(store, key, 0).expect("the latest revision can always be read")
 }
 
-fn get_at(store: &Store, key: &'static str, revision: i64) -> Result<Option<KeyValue>, Refusal> {
+fn get_at(store: &Store, key: &'static str, revision: i64) -> Result<Option<KeyValue>, KvError> {
     let range = Range { revision: Revision(revision), ..Range::of(Keys::One(key.into())) };
     read(store, range).map(|mut kvs| kvs.kvs.pop())
 }
@@ -54,7 +54,7 @@ fn names(kvs: &Kvs) -> Vec<&str> {
     kvs.kvs.iter().map(|kv| std::str::from_utf8(&kv.key).expect("keys here are text")).collect()
 }
 
-fn run(store: &mut Store, txn: Txn) -> Result<TxnAnswer, Refusal> {
+fn run(store: &mut Store, txn: Txn) -> Result<TxnAnswer, KvError> {
     store.execute(&Command::Txn(txn)).result.map(|answer| match answer {
         Answer::Txn(answer) => answer,
         other => panic!("expected a transaction result, got {other:?}"),
@@ -184,7 +184,7 @@ fn past_revisions_are_readable_future_ones_are_not() {
     assert_eq!(get_at(&store, "a", 2).unwrap().unwrap().value, "1");
     assert_eq!(get_at(&store, "a", 3).unwrap().unwrap().value, "2");
     assert_eq!(get_at(&store, "a", 4).unwrap(), None);
-    assert_eq!(get_at(&store, "a", 5), Err(Refusal::FutureRevision));
+    assert_eq!(get_at(&store, "a", 5), Err(KvError::FutureRevision));
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn compaction_removes_only_older_revisions() {
     let before = store.bytes();
     assert_eq!(compact(&mut store, 4), Ok(Answer::Compacted));
     assert!(store.bytes() < before);
-    assert_eq!(get_at(&store, "a", 3), Err(Refusal::Compacted));
+    assert_eq!(get_at(&store, "a", 3), Err(KvError::Compacted));
     assert_eq!(get_at(&store, "a", 4).unwrap().unwrap().value, "2");
     assert_eq!(get_at(&store, "b", 4).unwrap().unwrap().value, "1");
     assert_eq!(store.revision(), Revision(5), "a compaction does not count as a change");
@@ -207,10 +207,10 @@ fn compaction_removes_only_older_revisions() {
 fn compaction_of_past_or_future_revision_is_rejected() {
     let mut store = Store::new();
     put(&mut store, "a", "1");
-    assert_eq!(compact(&mut store, 3), Err(Refusal::FutureRevision));
+    assert_eq!(compact(&mut store, 3), Err(KvError::FutureRevision));
     assert_eq!(compact(&mut store, 2), Ok(Answer::Compacted));
-    assert_eq!(compact(&mut store, 2), Err(Refusal::Compacted));
-    assert_eq!(compact(&mut store, 1), Err(Refusal::Compacted));
+    assert_eq!(compact(&mut store, 2), Err(KvError::Compacted));
+    assert_eq!(compact(&mut store, 1), Err(KvError::Compacted));
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn put_and_delete_return_previous_versions_on_request() {
 fn keeping_the_value_needs_an_existing_key() {
     let mut store = Store::new();
     let keep = |key| Command::Put(Put { value: None, ..put_of(key, "") });
-    assert_eq!(store.execute(&keep("a")).result, Err(Refusal::KeyNotFound));
+    assert_eq!(store.execute(&keep("a")).result, Err(KvError::KeyNotFound));
     assert_eq!(store.revision(), Revision(1), "a rejected put changes nothing");
     put(&mut store, "a", "1");
     assert!(store.execute(&keep("a")).result.is_ok());
@@ -248,7 +248,7 @@ fn keeping_the_value_needs_an_existing_key() {
 fn unknown_lease_is_rejected() {
     let mut store = Store::new();
     let leased = Put { lease: Some(LeaseId(7)), ..put_of("a", "1") };
-    assert_eq!(store.execute(&Command::Put(leased)).result, Err(Refusal::LeaseNotFound));
+    assert_eq!(store.execute(&Command::Put(leased)).result, Err(KvError::LeaseNotFound));
 }
 
 #[test]
@@ -319,12 +319,12 @@ fn txn_with_one_rejected_step_changes_nothing() {
     let before = store.clone();
     let future = Range { revision: Revision(9), ..all() };
     let impossible = [
-        (Step::Put(Put { value: None, ..put_of("b", "") }), Refusal::KeyNotFound),
-        (Step::Range(future), Refusal::FutureRevision),
+        (Step::Put(Put { value: None, ..put_of("b", "") }), KvError::KeyNotFound),
+        (Step::Range(future), KvError::FutureRevision),
     ];
-    for (step, refusal) in impossible {
+    for (step, rejection) in impossible {
         let txn = Txn { success: vec![Step::Put(put_of("a", "1")), step], ..Txn::default() };
-        assert_eq!(run(&mut store, txn), Err(refusal));
+        assert_eq!(run(&mut store, txn), Err(rejection));
         assert_eq!(store, before);
     }
 }
@@ -363,7 +363,7 @@ fn invalid_command_in_the_log_is_skipped() {
     };
     let reply = store.apply(&entry, &noise);
     let kind = codec::Malformed::Kind { what: "command", kind: 0x63 };
-    assert_eq!((reply.revision, reply.result), (Revision(1), Err(Refusal::Malformed(kind))));
+    assert_eq!((reply.revision, reply.result), (Revision(1), Err(KvError::Malformed(kind))));
     assert_eq!(store, Store::new());
 }
 

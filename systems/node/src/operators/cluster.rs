@@ -22,7 +22,7 @@ use wire::etcdserverpb::cluster_server::Cluster;
 use wire::peer::About;
 
 use super::Operators;
-use super::refusal::{self, Rejected};
+use super::rejection::{self, Rejected};
 use crate::handle::Machine;
 use crate::peers::{URL, URLS};
 use crate::{levels, urls};
@@ -36,8 +36,8 @@ impl<M: Machine> Operators<M> {
         match self.handle.change(decide).await? {
             // This node has applied the change by now, so its local membership includes it.
             Outcome::Done(_) => Ok(self.described(&self.handle.known_members())),
-            Outcome::Failed(why) => Err(refusal::failed(why)),
-            Outcome::Unknown(why) => Err(refusal::unknown(why)),
+            Outcome::Failed(why) => Err(rejection::failed(why)),
+            Outcome::Unknown(why) => Err(rejection::unknown(why)),
             Outcome::Leads(_) | Outcome::Members(_) => Err(wrong_outcome()),
         }
     }
@@ -46,8 +46,8 @@ impl<M: Machine> Operators<M> {
     async fn members_now(&self) -> Result<replica::Members, Status> {
         match self.handle.members().await {
             Outcome::Members(members) => Ok(members),
-            Outcome::Failed(why) => Err(refusal::failed(why)),
-            Outcome::Unknown(why) => Err(refusal::unknown(why)),
+            Outcome::Failed(why) => Err(rejection::failed(why)),
+            Outcome::Unknown(why) => Err(rejection::unknown(why)),
             Outcome::Done(_) | Outcome::Leads(_) => Err(wrong_outcome()),
         }
     }

@@ -10,7 +10,7 @@ use wire::etcdserverpb::alarm_request::AlarmAction;
 use wire::etcdserverpb::maintenance_server::Maintenance;
 
 use super::Operators;
-use super::refusal::{self, Rejected};
+use super::rejection::{self, Rejected};
 use crate::handle::Machine;
 
 impl<M: Machine> Operators<M> {
@@ -48,8 +48,8 @@ impl<M: Machine> Operators<M> {
         }
         match self.handle.transfer(Some(to)).await {
             Outcome::Leads(_) => Ok(Response::new(pb::MoveLeaderResponse { header: Some(self.header(0)) })),
-            Outcome::Failed(why) => Err(refusal::failed(why)),
-            Outcome::Unknown(why) => Err(refusal::unknown(why)),
+            Outcome::Failed(why) => Err(rejection::failed(why)),
+            Outcome::Unknown(why) => Err(rejection::unknown(why)),
             Outcome::Done(_) | Outcome::Members(_) => {
                 Err(Status::internal("the replica returned an unexpected outcome"))
             }
@@ -77,7 +77,7 @@ impl<M: Machine> Maintenance for Operators<M> {
             return unserved("Alarm with the action ACTIVATE");
         }
         match self.handle.members().await {
-            Outcome::Failed(why) => Err(refusal::failed(why)),
+            Outcome::Failed(why) => Err(rejection::failed(why)),
             _ => Ok(Response::new(pb::AlarmResponse { header: Some(self.header(0)), alarms: Vec::new() })),
         }
     }

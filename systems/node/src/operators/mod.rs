@@ -4,7 +4,7 @@
 mod cluster;
 mod ids;
 mod maintenance;
-pub mod refusal;
+pub mod rejection;
 
 use raft::{NodeId, StateMachine};
 use wire::etcdserverpb as pb;

@@ -50,7 +50,7 @@ const MAX_LENGTH: usize = 300;
 /// Receives messages from peers.
 pub(crate) struct Incoming<M: StateMachine> {
     gate: Gate,
-    refusals: Mutex<RecentReasons>,
+    rejections: Mutex<RecentReasons>,
     queue: Queue<M>,
     shared: Arc<Shared>,
     tasks: Tasks,
@@ -147,13 +147,13 @@ impl RecentReasons {
 impl<M: StateMachine> Incoming<M> {
     pub(crate) fn new(config: &Config, queue: Queue<M>, shared: Arc<Shared>, tasks: Tasks) -> Incoming<M> {
         let gate = Gate { identity: config.replica.identity.clone() };
-        Incoming { gate, refusals: Mutex::default(), queue, shared, tasks }
+        Incoming { gate, rejections: Mutex::default(), queue, shared, tasks }
     }
 
     /// Counts a rejected link, and logs the reason if it is new.
-    fn refuse(&self, address: Option<SocketAddr>, why: &str) {
-        self.shared.counters.refused_links.add(1);
-        if self.refusals.lock().unwrap_or_else(PoisonError::into_inner).is_new(why) {
+    fn reject(&self, address: Option<SocketAddr>, why: &str) {
+        self.shared.counters.rejected_links.add(1);
+        if self.rejections.lock().unwrap_or_else(PoisonError::into_inner).is_new(why) {
             tracing::warn!(
                 ?address,
                 why,
@@ -183,7 +183,7 @@ impl<M: Machine> Peer for Incoming<M> {
             .admit(&first, &self.shared.members())
             .and_then(|peer| self.gate.check_receiver(&first).map(|()| peer))
             .and_then(|peer| self.gate.trust(claims.own(), peer, claim).map(|_| peer));
-        let peer = admitted.inspect_err(|why| self.refuse(address, why.message()))?;
+        let peer = admitted.inspect_err(|why| self.reject(address, why.message()))?;
         tracing::info!(node = %self.gate.identity.node, %peer, boot = first.boot, "peer connected");
         claims.note_peer(peer, claim);
         self.shared.links.introduce(peer, generation, &first.peer_urls);
@@ -325,24 +325,24 @@ fn http2_only(mut accept: Accept, connected: Connected, tasks: Tasks) -> Connect
 fn require_credentials(shared: Arc<Shared>) -> impl Interceptor + Clone {
     let hosts = Arc::new(Mutex::new(RecentReasons::default()));
     move |mut request: Request<()>| {
-        let refusal = match shared.links.security().admit_request(&request) {
+        let rejection = match shared.links.security().admit_request(&request) {
             Ok(generation) => {
                 request.extensions_mut().insert(generation);
                 return Ok(request);
             }
             Err(error) => shared.links.security().rejection(error),
         };
-        shared.counters.refused_links.add(1);
+        shared.counters.rejected_links.add(1);
         let host = request.remote_addr().map_or_default(|address| address.ip().to_string());
         if hosts.lock().unwrap_or_else(PoisonError::into_inner).is_new(&host) {
-            let why = refusal.message();
+            let why = rejection.message();
             tracing::warn!(
                 host,
                 why,
                 "connection rejected; further rejections of this host are only counted"
             );
         }
-        Err(refusal)
+        Err(rejection)
     }
 }
 
@@ -402,8 +402,8 @@ mod tests {
         let other = gate.admit(&frames("theirs", 2), &members).unwrap_err();
         assert!(other.message().contains("ours") && other.message().contains("theirs"), "{other}");
         for invalid in [0, 1, 70_000] {
-            let refusal = gate.admit(&frames("ours", invalid), &members).unwrap_err();
-            assert!(refusal.message().contains("cannot be a peer"), "{refusal}");
+            let rejection = gate.admit(&frames("ours", invalid), &members).unwrap_err();
+            assert!(rejection.message().contains("cannot be a peer"), "{rejection}");
         }
     }
 

@@ -180,7 +180,7 @@ impl Security {
         if !is_needed || is_response || began.elapsed() >= PROBE_TIMEOUT {
             return Err(error);
         }
-        match timeout(PROBE_TIMEOUT, route.refusal(tls.as_ref())).await {
+        match timeout(PROBE_TIMEOUT, route.rejection(tls.as_ref())).await {
             Ok(Some(reason)) => Err(Status::new(REJECTED, reason)),
             Ok(None) | Err(_) => Err(error),
         }

@@ -55,7 +55,7 @@ struct Port {
     transition: Option<Arc<Transition>>,
     /// Requests for permission to run a handshake step. Each handshake has at most one pending.
     turns: mpsc::UnboundedSender<oneshot::Sender<()>>,
-    refusals: Mutex<RejectionLog>,
+    rejections: Mutex<RejectionLog>,
 }
 
 /// Returns a channel of connections that have completed their handshake. Accepts connections until the
@@ -70,7 +70,7 @@ pub(crate) fn start(
     let address = listener.address;
     let (turns, requests) = mpsc::unbounded_channel();
     tokio::spawn(grant_turns(requests));
-    let port = Arc::new(Port { address, tls, protocols, transition, turns, refusals: Mutex::default() });
+    let port = Arc::new(Port { address, tls, protocols, transition, turns, rejections: Mutex::default() });
     tokio::spawn(async move {
         let mut handshakes = JoinSet::new();
         loop {
@@ -174,8 +174,8 @@ impl Port {
     }
 
     fn log(&self, caller: SocketAddr, why: &str) {
-        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(unlogged) = refusals.record(Instant::now(), caller.ip(), why) {
+        let mut rejections = self.rejections.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(unlogged) = rejections.record(Instant::now(), caller.ip(), why) {
             let unlogged = (unlogged > 0).then_some(unlogged);
             tracing::warn!(port = %self.address, %caller, why, unlogged, "TLS connection rejected");
         }
@@ -210,14 +210,14 @@ mod tests {
 
     #[test]
     fn rejections_are_logged_at_a_bounded_rate() {
-        let mut refusals = RejectionLog::default();
+        let mut rejections = RejectionLog::default();
         let now = Instant::now();
         let host = |number| IpAddr::from([10, 0, 0, number]);
-        assert_eq!(refusals.record(now, host(0), "expired"), Some(0));
-        assert_eq!(refusals.record(now, host(0), "expired"), None);
-        assert_eq!(refusals.record(now, host(0), "no certificate"), Some(1));
-        let lines = (1..=100).filter_map(|number| refusals.record(now, host(number), "expired")).count();
+        assert_eq!(rejections.record(now, host(0), "expired"), Some(0));
+        assert_eq!(rejections.record(now, host(0), "expired"), None);
+        assert_eq!(rejections.record(now, host(0), "no certificate"), Some(1));
+        let lines = (1..=100).filter_map(|number| rejections.record(now, host(number), "expired")).count();
         assert_eq!(lines, MAX_LINES - 2);
-        assert_eq!(refusals.record(now + QUIET, host(0), "expired"), Some(82));
+        assert_eq!(rejections.record(now + QUIET, host(0), "expired"), Some(82));
     }
 }

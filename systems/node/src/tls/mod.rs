@@ -19,7 +19,7 @@ mod dial;
 mod engine;
 mod files;
 pub(crate) mod handshakes;
-mod refusal;
+mod rejection;
 mod settings;
 mod stream;
 

@@ -10,7 +10,7 @@ use bytes::{Buf as _, Bytes};
 use nemesis_net::Port;
 use node::{Config, End, Handle, Hooks, Listeners, Security};
 use raft::machine::Unreadable;
-use raft::{Command, Entry, Membership, NodeId, Refusal, SessionId, StateMachine, Unchanged};
+use raft::{Command, Entry, Membership, NodeId, RequestError, SessionId, StateMachine, Unchanged};
 use replica::{Failed, Outcome, Unknown};
 use tempfile::TempDir;
 use wal::Identity;
@@ -135,8 +135,8 @@ async fn until(holds: impl AsyncFn() -> bool) {
     eventually("the condition holds", || async { holds().await.then_some(()) }).await;
 }
 
-fn refusal(member: NodeId) -> Refusal {
-    Refusal::Change(Unchanged::Behind(member))
+fn rejection(member: NodeId) -> RequestError {
+    RequestError::Change(Unchanged::Behind(member))
 }
 
 #[tokio::test]
@@ -148,13 +148,13 @@ async fn new_command_is_rejected_until_all_members_support_it() {
         // Retry until the rejection names the outdated member. At first, it may name an upgraded member that
         // hasn't announced which commands it supports yet.
         let names_the_earlier = async || match node.write(SET_TO_TWO, None).await {
-            Outcome::Failed(Failed::Refused(why)) => why == refusal(third),
+            Outcome::Failed(Failed::Refused(why)) => why == rejection(third),
             other => panic!("not rejected: {other:?}"),
         };
         until(names_the_earlier).await;
     }
-    let refused = cluster.nodes[&first].write(SET_TO_TWO, None).await;
-    let advice = cluster.nodes[&first].needs_upgrade(&refused).unwrap();
+    let rejected = cluster.nodes[&first].write(SET_TO_TWO, None).await;
+    let advice = cluster.nodes[&first].needs_upgrade(&rejected).unwrap();
     assert!(advice.contains("upgrade and start that member, or remove it"), "{advice}");
     cluster.has(third, 1).await;
 
@@ -175,14 +175,14 @@ async fn leader_rejects_forwarded_command_that_a_member_cannot_execute() {
     let cluster = Cluster::of([Version::Careless, Version::Later, Version::Earlier]).await;
     cluster.set(careless, SET_TO_ONE).await;
 
-    let is_refused = async || match cluster.nodes[&careless].write(SET_TO_TWO, None).await {
+    let is_rejected = async || match cluster.nodes[&careless].write(SET_TO_TWO, None).await {
         Outcome::Done(_) => panic!("it was executed"),
-        ref refused @ Outcome::Unknown(Unknown::Refused(why)) => {
-            why == refusal(earlier) && cluster.nodes[&careless].needs_upgrade(refused).is_some()
+        ref rejected @ Outcome::Unknown(Unknown::Refused(why)) => {
+            why == rejection(earlier) && cluster.nodes[&careless].needs_upgrade(rejected).is_some()
         }
         _ => false,
     };
-    until(is_refused).await;
+    until(is_rejected).await;
     cluster.has(earlier, 1).await;
 }
 

@@ -11,7 +11,7 @@ use replica::Failed;
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
-use crate::refusal;
+use crate::rejection;
 
 /// The delay before a login is rejected when the password hasher's queue is full.
 const BUSY_DELAY: Duration = Duration::from_millis(500);
@@ -108,7 +108,7 @@ pub(crate) fn auth_error(error: AuthError) -> Status {
 
 pub(crate) fn credentials_error(error: CredentialsError) -> Status {
     match error {
-        CredentialsError::Busy => refusal::failed(Failed::Busy),
+        CredentialsError::Busy => rejection::failed(Failed::Busy),
         CredentialsError::TooLong => Status::invalid_argument(format!("raft-node: {error}")),
         CredentialsError::WrongPassword => auth_error(AuthError::LoginFailed),
     }

@@ -198,7 +198,7 @@ async fn translate(
     let body = Limited::new(body, services.api.limits().json_bytes())
         .collect()
         .await
-        .map_err(|_| crate::refusal::Rejected::TooLarge)?;
+        .map_err(|_| crate::rejection::Rejected::TooLarge)?;
     let body = body.to_bytes();
     let body = compute(body.len(), move || messages(method.request, &body)).await?;
     let mut call = Request::new(Body::new(Full::new(body)));
@@ -260,7 +260,7 @@ async fn compute<T: Send + 'static>(
     if bytes < 64 << 10 {
         return work();
     }
-    tokio::task::spawn_blocking(work).await.map_err(|_| crate::refusal::stopped())?
+    tokio::task::spawn_blocking(work).await.map_err(|_| crate::rejection::stopped())?
 }
 
 /// Converts a sequence of JSON objects to gRPC messages of type `kind`. Empty input becomes one empty

@@ -150,7 +150,7 @@ impl Services {
         // Use a separate task, so that the key is cleaned up even if the client disconnects during the write.
         let entering =
             tokio::spawn(self.clone().enter(caller.clone(), request, permit.as_ref().err().cloned()));
-        let (candidate, mut waiting) = entering.await.map_err(|_| crate::refusal::stopped())??;
+        let (candidate, mut waiting) = entering.await.map_err(|_| crate::rejection::stopped())??;
         let caller = self.api.auth().resolve(&caller);
         let header = tokio::select! {
             header = self.wait_for_turn(&caller, &candidate) => header?,
@@ -160,13 +160,13 @@ impl Services {
         Ok((header, candidate))
     }
 
-    /// Writes the candidate's key. An existing key keeps its position in the queue. If `refusal` is set, the
-    /// call isn't allowed to wait, and fails with that error if any candidate exists.
+    /// Writes the candidate's key. An existing key keeps its position in the queue. If `rejection` is set,
+    /// the call isn't allowed to wait, and fails with that error if any candidate exists.
     async fn enter(
         self,
         caller: Caller,
         request: pb::CampaignRequest,
-        refusal: Option<Status>,
+        rejection: Option<Status>,
     ) -> Result<(LeaderKey, Waiting), Status> {
         let pb::CampaignRequest { name, mut lease, value } = request;
         if lease == 0 {
@@ -178,13 +178,14 @@ impl Services {
         let candidate = LeaderKey { name, key: key.clone(), rev: 0, lease };
         let success = vec![put(&candidate, value), Step::Range(Range::of(Keys::One(key)))];
         let mut txn = Txn { success, ..Txn::default() };
-        if refusal.is_some() {
+        if rejection.is_some() {
             let keys = candidates(&candidate.name);
             let operand = Operand::Create(Revision(0));
             txn.conditions.push(Condition { keys, comparison: Comparison::Equal, operand });
         }
         let (_, _, own) = self.api.decide(&caller, txn).await?;
-        let own = own.ok_or_else(|| refusal.expect("a transaction without conditions reads its own put"))?;
+        let own =
+            own.ok_or_else(|| rejection.expect("a transaction without conditions reads its own put"))?;
         let waiting = Waiting(Some((self, withdrawal(&candidate.name, &own))));
         Ok((LeaderKey { rev: own.create.0, ..candidate }, waiting))
     }

@@ -19,7 +19,7 @@ use wire::etcdserverpb::lease_server;
 
 use super::{Responses, Services};
 use crate::api::Done;
-use crate::{auth, refusal};
+use crate::{auth, rejection};
 
 /// The name of the peer request with which a follower asks the leader for a lease's remaining TTL. The
 /// request uses the messages of the gRPC method of the same name.
@@ -100,7 +100,7 @@ impl Services {
         let response = self.own_time_to_live(&Caller::System, request).await?;
         let status = self.api.handle().status().replica;
         if status.leader != Some(status.id) {
-            return Err(refusal::failed(Failed::LeaderChanged));
+            return Err(rejection::failed(Failed::LeaderChanged));
         }
         Ok(response.encode_to_vec().into())
     }
@@ -163,13 +163,13 @@ impl lease_server::Lease for Services {
         let request = request.into_inner();
         let mut response = self.own_time_to_live(&caller, request).await?;
         let status = self.api.handle().status().replica;
-        let leader = status.leader.ok_or_else(|| refusal::failed(Failed::NoLeader))?;
+        let leader = status.leader.ok_or_else(|| rejection::failed(Failed::NoLeader))?;
         if leader == status.id || response.ttl < 0 {
             return Ok(Response::new(response));
         }
         let question = pb::LeaseTimeToLiveRequest { keys: false, ..request }.encode_to_vec().into();
         let asking = timeout(3 * self.election, self.api.handle().ask_peer(leader, TIME_TO_LIVE, question));
-        match asking.await.map_err(|_| refusal::failed(Failed::ReadTimeout))? {
+        match asking.await.map_err(|_| rejection::failed(Failed::ReadTimeout))? {
             Ok(answer) => {
                 let answer = pb::LeaseTimeToLiveResponse::decode(answer).map_err(|why| invalid(&why))?;
                 response.ttl = answer.ttl;
@@ -180,7 +180,7 @@ impl lease_server::Lease for Services {
             }
             // During an upgrade, an older leader may not support this request. Keep the local estimate.
             Err(error) if error.code() == Code::Unimplemented => {}
-            Err(_) => return Err(refusal::unknown(replica::Unknown::LeaderChanged)),
+            Err(_) => return Err(rejection::unknown(replica::Unknown::LeaderChanged)),
         }
         Ok(Response::new(response))
     }

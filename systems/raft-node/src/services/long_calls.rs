@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Extensions, Status};
 
 use crate::outgoing::Unsent;
-use crate::refusal;
+use crate::rejection;
 use crate::serve::MAX_STREAMS;
 
 /// How many streams of a connection are reserved for short calls.
@@ -30,5 +30,5 @@ impl Default for LongCalls {
 /// Takes a permit for a long-running call. Fails if the request's connection already has too many of them.
 pub(super) fn admit(request: &Extensions) -> Result<OwnedSemaphorePermit, Status> {
     let permits = Arc::clone(&Unsent::of(request).long_calls.0);
-    permits.try_acquire_owned().map_err(|_| refusal::failed(Failed::Busy))
+    permits.try_acquire_owned().map_err(|_| rejection::failed(Failed::Busy))
 }

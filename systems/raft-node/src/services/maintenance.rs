@@ -16,7 +16,7 @@ use wire::etcdserverpb::maintenance_server::Maintenance;
 
 use crate::api::{Api, Done};
 use crate::auth;
-use crate::refusal;
+use crate::rejection;
 use crate::saved;
 use crate::space;
 
@@ -40,7 +40,7 @@ impl Api {
 async fn hashed(image: &Image, at: Revision) -> Result<u32, Status> {
     let image = image.clone();
     let hash = tokio::task::spawn_blocking(move || image.store().hash(at)).await;
-    hash.map_err(|_| refusal::stopped())?.map_err(|why| refusal::refused(&why))
+    hash.map_err(|_| rejection::stopped())?.map_err(|why| rejection::rejected(&why))
 }
 
 fn alarms(done: &Done) -> Result<Vec<pb::AlarmMember>, Status> {
@@ -109,7 +109,7 @@ impl Maintenance for Api {
         _request: Request<pb::DefragmentRequest>,
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
         space::reclaim(self.handle(), Reclaim::All).await.map_err(|error| match error {
-            ReclaimError::Stopped => refusal::stopped(),
+            ReclaimError::Stopped => rejection::stopped(),
             error @ ReclaimError::Disk(_) => Status::internal(error.to_string()),
         })?;
         tracing::info!("defragmented");
@@ -143,7 +143,7 @@ impl Maintenance for Api {
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         // Freeze the whole state machine and not only the store, because a backup includes the users.
         let frozen = self.handle().inspect(|state| (state.freeze(), state.store().revision())).await;
-        let (frozen, revision) = frozen.ok_or_else(refusal::stopped)?;
+        let (frozen, revision) = frozen.ok_or_else(rejection::stopped)?;
         let header = self.header(revision);
         let image =
             saved::Image::new(self.operators().ids().name(), frozen, self.handle().has_default_quota());

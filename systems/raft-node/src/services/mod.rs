@@ -23,7 +23,7 @@ use tonic::{Code, Extensions, Response, Status};
 
 use crate::api::Api;
 use crate::watches::{WatchStream, Watches};
-use crate::{leader, probes, refusal};
+use crate::{leader, probes, rejection};
 pub(crate) use long_calls::LongCalls;
 pub(crate) use maintenance::VERSION;
 
@@ -78,7 +78,7 @@ impl Services {
         let needs_leader = leader::is_required(metadata.as_ref());
         async move {
             tokio::select! {
-                () = services.closing.cancelled() => refusal::stopped(),
+                () = services.closing.cancelled() => rejection::stopped(),
                 error = leader::lost(&services.api, services.election), if needs_leader => error,
             }
         }

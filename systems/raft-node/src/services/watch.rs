@@ -21,7 +21,7 @@ use super::{Responses, Services};
 use crate::api::Api;
 use crate::auth::{self, auth_error};
 use crate::mapping;
-use crate::refusal::MAX_REQUEST;
+use crate::rejection::MAX_REQUEST;
 use crate::watches::WatchStream;
 
 /// The watch ID for responses that apply to the whole stream.

@@ -136,9 +136,9 @@ async fn invalid_requests_get_etcd_errors() {
 async fn oversized_request_gets_etcd_error() {
     let cluster = Cluster::start(1).await;
     let long = pb::PutRequest { value: vec![0; 3 << 20].into(), ..put("a", "") };
-    let refused = error(cluster.nodes[0].kv().put(long).await);
+    let rejected = error(cluster.nodes[0].kv().put(long).await);
     let text = "grpc: received message larger than max (3145736 vs. 2097152)".to_owned();
-    assert_eq!(refused, (Code::ResourceExhausted, text));
+    assert_eq!(rejected, (Code::ResourceExhausted, text));
     assert_eq!(read(&cluster.nodes[0], "a").await, None);
 }
 
@@ -172,11 +172,11 @@ async fn request_that_needs_a_leader_is_rejected_without_one() {
         node.kill().await;
     }
     let node = &cluster.nodes[0];
-    let refused = eventually("the node knows that there is no leader", || async {
+    let rejected = eventually("the node knows that there is no leader", || async {
         node.kv().range(ask("true")).await.err()
     });
-    let refused = refused.await;
-    assert_eq!((refused.code(), refused.message()), (Code::Unavailable, "etcdserver: no leader"));
+    let rejected = rejected.await;
+    assert_eq!((rejected.code(), rejected.message()), (Code::Unavailable, "etcdserver: no leader"));
     assert!(node.kv().range(ask("false")).await.is_ok(), "others may read what the node has");
 }
 
@@ -315,12 +315,12 @@ async fn follower_without_quorum_serves_only_stale_reads() {
     cluster.nodes[other].kill().await;
 
     let survivor = &cluster.nodes[last];
-    let refused = || async {
+    let rejected = || async {
         let status = survivor.kv().put(put("a", "2")).await.err()?;
         assert_eq!(status.code(), Code::Unavailable);
         (status.message() == "etcdserver: no leader").then_some(())
     };
-    eventually("it knows that there is no leader", refused).await;
+    eventually("it knows that there is no leader", rejected).await;
     let stale = pb::RangeRequest { serializable: true, ..range("a") };
     let found = survivor.kv().range(stale).await.unwrap().into_inner();
     assert_eq!(&found.kvs[0].value[..], b"1");

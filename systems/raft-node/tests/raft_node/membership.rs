@@ -197,8 +197,8 @@ async fn unreachable_learner_is_not_promoted() {
     second.kill().await;
     let noticed = || async { (cluster.nodes[0].metric("raft_heard").await? == "0").then_some(()) };
     eventually("the leader notices the killed node", noticed).await;
-    let refused = promote(&cluster.nodes[0], added.id).await.unwrap_err();
-    assert!(refused.message().contains("in sync with leader"), "{refused}");
+    let rejected = promote(&cluster.nodes[0], added.id).await.unwrap_err();
+    assert!(rejected.message().contains("in sync with leader"), "{rejected}");
     put_with_retry(&cluster.nodes[0], "a", "2").await;
 }
 

@@ -178,8 +178,8 @@ async fn recovered_cluster_has_the_data_and_rejects_old_members() {
 
     // A node from the old cluster is rejected, but a new member is accepted.
     cluster.nodes[0].start();
-    let refused = || async { alone.metric("peer_refused_links_total").await.filter(|count| count != "0") };
-    eventually("the old node tries to connect", refused).await;
+    let rejected = || async { alone.metric("peer_refused_links_total").await.filter(|count| count != "0") };
+    eventually("the old node tries to connect", rejected).await;
     // The log is written in the background, so the line may appear after the metric changes.
     let said = || async {
         let log = alone.log();
@@ -385,7 +385,7 @@ async fn saved_file_is_recovered_into_a_new_cluster() {
 async fn invalid_source_of_recovery_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).display().to_string();
-    let refused = |from: &str| {
+    let rejected = |from: &str| {
         let output = recover(&[("--from", &path(from)), ("--data-dir", &path("new"))]);
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(output.status.code().is_some_and(|code| code == 254 || code == 1), "{text}");
@@ -398,16 +398,16 @@ async fn invalid_source_of_recovery_is_named() {
         wal::Identity { cluster: "c".into(), name: "n4".into(), node: raft::NodeId(4), members: Vec::new() };
     let disk = wal::FolderDisk::open(path("unheard"), |_, _| {}).unwrap();
     drop(wal::Wal::open(disk, &joined, wal::Options::default()).unwrap());
-    assert!(refused("unheard").contains("nothing to recover"));
-    assert!(refused("blank").contains("no node data"));
-    assert!(refused("nowhere").contains("No such file"));
+    assert!(rejected("unheard").contains("nothing to recover"));
+    assert!(rejected("blank").contains("no node data"));
+    assert!(rejected("nowhere").contains("No such file"));
     std::fs::write(path("foreign"), "something else").unwrap();
-    assert!(refused("foreign").contains("not a snapshot saved from"));
+    assert!(rejected("foreign").contains("not a snapshot saved from"));
     let cut = raft_node::saved::Image::new("c", raft::StateMachine::freeze(&kv::Store::new()), true)
         .map(|piece| piece.blob)
         .collect::<Vec<Bytes>>()
         .concat();
     std::fs::write(path("cut"), &cut[..cut.len() - 1]).unwrap();
-    assert!(refused("cut").contains("damaged"));
+    assert!(rejected("cut").contains("damaged"));
     assert!(!directory.path().join("new").exists(), "nothing was written");
 }

@@ -19,7 +19,7 @@ impl Reads {
 
     pub(super) fn answered(&mut self, node: NodeId, answer: &Answer) -> Result<(), Violation> {
         match *answer {
-            Answer::Refused { id, .. } => {
+            Answer::Rejected { id, .. } => {
                 self.0.remove(&id);
             }
             Answer::ReadAt { id, index } => {

@@ -266,7 +266,7 @@ fn report(
         match answer {
             Answer::Accepted { id, entry } => writeln!(output, "{node} answers {id}: accepted as {entry}"),
             Answer::Forwarded { id, to } => writeln!(output, "{node} answers {id}: forwarded to {to}"),
-            Answer::Refused { id, why } => writeln!(output, "{node} answers {id}: refused, {why}"),
+            Answer::Rejected { id, why } => writeln!(output, "{node} answers {id}: refused, {why}"),
             Answer::Transferred { id, to } => writeln!(output, "{node} answers {id}: {to} leads"),
             Answer::ReadAt { id, index } => writeln!(output, "{node} answers {id}: read at {index}"),
         }?;

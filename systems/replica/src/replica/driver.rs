@@ -85,12 +85,12 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             Answer::Transferred { id, to } => {
                 self.waiting.transferred(id, Outcome::Leads(to), &mut effects.reply);
             }
-            Answer::Refused { id, why } => {
+            Answer::Rejected { id, why } => {
                 // If the rejected request was to open this node's session, don't retry it immediately. A node
                 // that is wrong about the leader would retry in a tight loop. Wait for the backoff or a
                 // leader change instead.
-                self.own.refused(id);
-                self.waiting.refused(id, why, &mut effects.reply);
+                self.own.rejected(id);
+                self.waiting.rejected(id, why, &mut effects.reply);
             }
         }
     }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use raft::{Mono, Now, Proposal, Refusal, Request, RequestId, SessionId, StateMachine};
+use raft::{Mono, Now, Proposal, Request, RequestError, RequestId, SessionId, StateMachine};
 use wal::Disk;
 
 use super::Replica;
@@ -69,7 +69,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     /// Rejects the writes that are waiting for this node's session to open. Called when there is no leader.
     pub(super) fn reject_parked(&mut self, effects: &mut Effects<M::Reply>) {
         for (id, _) in std::mem::take(&mut self.own.parked) {
-            self.waiting.refused(id, Refusal::NoLeader, &mut effects.reply);
+            self.waiting.rejected(id, RequestError::NoLeader, &mut effects.reply);
         }
     }
 }
@@ -108,7 +108,7 @@ impl OwnSession {
     }
 
     /// Resets the backoff if the opening request was rejected, because a rejected request adds no log entry.
-    pub(super) fn refused(&mut self, id: RequestId) {
+    pub(super) fn rejected(&mut self, id: RequestId) {
         if id == self.opening() {
             self.pause = CHECK_CALLS;
         }

@@ -96,11 +96,11 @@ fn repeated_request_id_gets_the_same_answer() {
 #[test]
 fn write_rejected_before_flush_is_not_proposed() {
     let mut cluster = Cluster::new().led_by(N1);
-    let message = Message::Refused { ids: vec![request(77, 1)], why: raft::Refusal::NotLeader };
-    let refusal = Envelope { from: N2, to: N1, term: cluster.replica(N1).status().term, message };
+    let message = Message::Rejected { ids: vec![request(77, 1)], why: raft::RequestError::NotLeader };
+    let rejection = Envelope { from: N2, to: N1, term: cluster.replica(N1).status().term, message };
     cluster.begin_batch(N1);
     let write = cluster.write_as(N1, request(77, 1), "again");
-    cluster.step(N1, Event::Peer(refusal));
+    cluster.step(N1, Event::Peer(rejection));
     cluster.end_batch(N1);
     cluster.settle();
     assert_eq!(cluster.outcome(write), Some(&Outcome::Failed(Failed::LeaderChanged)));

@@ -75,7 +75,7 @@ fn full_disk_keeps_data_and_removes_files() {
         disk.wait(removed).unwrap();
         assert_eq!(write(&mut disk, "old", b"new").unwrap_err().kind(), ErrorKind::StorageFull);
         assert_eq!(content(&mut disk, "old"), b"old");
-        let counts = Counts { refused_writes: 2, fatal: 1, ..Counts::default() };
+        let counts = Counts { rejected_writes: 2, fatal: 1, ..Counts::default() };
         assert_eq!(machine.control().counts().unwrap(), counts);
     }
 }

@@ -28,7 +28,7 @@ struct Class {
     node: Option<NodeId>,
     kinds: OpKinds,
     /// Whether the op was rejected. `None` if it ended with `fail` or `info`.
-    is_refused: Option<bool>,
+    is_rejected: Option<bool>,
 }
 
 impl<O: Operation> Excerpt<O> {
@@ -76,9 +76,9 @@ impl<O: Operation> Excerpt<O> {
         let Some((attempt, nemesis_lines_before)) = self.open.remove(&process) else { return };
         let mut kinds = OpKinds::default();
         kinds.add(&attempt.op);
-        let is_refused = ret.map(|ret| attempt.op.is_refused(ret));
+        let is_rejected = ret.map(|ret| attempt.op.is_rejected(ret));
         let is_new =
-            self.classes.insert(Class { nemesis_lines_before, node: attempt.node, kinds, is_refused });
+            self.classes.insert(Class { nemesis_lines_before, node: attempt.node, kinds, is_rejected });
         if !is_new && !self.keeps_all {
             return;
         }

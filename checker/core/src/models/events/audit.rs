@@ -22,7 +22,7 @@ pub(super) fn audit(history: &History<Op, Ret>) -> Option<Caveat> {
                 })
             })
         })?;
-        Some(Caveat::Unfit(format!("the op at index {} {why}", attempt.invoked.index)))
+        Some(Caveat::Uncheckable(format!("the op at index {} {why}", attempt.invoked.index)))
     })
 }
 

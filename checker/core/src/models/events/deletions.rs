@@ -53,9 +53,9 @@ impl<'a> Deletions<'a> {
             let (Some(key), Some(event)) = (&span.attempt.key, span.attempt.op.events().last()) else {
                 continue;
             };
-            let is_refused =
+            let is_rejected =
                 span.attempt.failed() || matches!(span.ret(), Some(Ret::Refused { .. } | Ret::Gone));
-            if !is_refused && facts.position.get(event).is_none_or(|known| Some(known.value) > last) {
+            if !is_rejected && facts.position.get(event).is_none_or(|known| Some(known.value) > last) {
                 later.entry(Name::of(key).stream).or_insert(span.from());
             }
         }
@@ -135,8 +135,8 @@ fn explains(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> bool {
 fn explains_exactly(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> bool {
     let is_unexpected = |expected, last| {
         // A store may treat a stream that has only metadata as nonexistent.
-        let may_refuse = !state.allows(expected) || expected == Expected::Exists && state.last.is_none();
-        last == state.last && !state.is_gone(expected) && may_refuse
+        let may_reject = !state.allows(expected) || expected == Expected::Exists && state.last.is_none();
+        last == state.last && !state.is_gone(expected) && may_reject
     };
     // With `$maxAge`, the oldest events may have expired.
     let fits = |count: u64, most: u64| count == most || count < most && state.has_age();

@@ -424,7 +424,7 @@ impl Operation for Op {
         !matches!(self, Op::Read { .. } | Op::Follow { .. })
     }
 
-    fn is_refused(&self, ret: &Ret) -> bool {
+    fn is_rejected(&self, ret: &Ret) -> bool {
         match ret {
             Ret::Refused { .. } | Ret::Gone => true,
             Ret::Followed { events, upto, caught_up } => events.is_empty() && upto.is_none() && !caught_up,

@@ -110,10 +110,10 @@ fn appends(spans: &[Span<'_, Op>], facts: &Facts<'_>) -> Result<(), Clash> {
             return Err(Clash { sentence, ops: vec![asked.attempts[0], first.by, known.by] });
         }
         let attempts = || asked.attempts.iter().map(|attempt| &spans[*attempt]);
-        let is_refused = |span: &Span<'_, Op>| {
+        let is_rejected = |span: &Span<'_, Op>| {
             span.attempt.failed() || matches!(span.ret(), Some(Ret::Refused { .. } | Ret::Gone))
         };
-        if attempts().all(is_refused) {
+        if attempts().all(is_rejected) {
             let sentence = format!(
                 "event {} is in {} (index {}), though its append was rejected (index {})",
                 asked.events[0],

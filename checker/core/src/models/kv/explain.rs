@@ -37,13 +37,13 @@ fn never_written(refuted: Prefix<'_, '_>, text: &str) -> Option<Explanation> {
         return None;
     }
     let answer = statement(refuted.culprit());
-    let refused = (0..refuted.spans.len()).rfind(|&number| ends_so(&refuted.spans[number]));
-    let other = refused.or_else(|| refuted.last_before(|_| true));
-    let why = match (refused, other) {
-        (Some(refused), _) => {
-            let refused = op_name(&refuted.spans[refused]);
+    let rejected = (0..refuted.spans.len()).rfind(|&number| ends_so(&refuted.spans[number]));
+    let other = rejected.or_else(|| refuted.last_before(|_| true));
+    let why = match (rejected, other) {
+        (Some(rejected), _) => {
+            let rejected = op_name(&refuted.spans[rejected]);
             format!(
-                "{refused} certainly did not happen, and no other op had tried to write a string that it ends with"
+                "{rejected} certainly did not happen, and no other op had tried to write a string that it ends with"
             )
         }
         (None, Some(last)) => {

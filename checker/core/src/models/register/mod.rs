@@ -128,7 +128,7 @@ impl Operation for Op {
         *self == Op::Read
     }
 
-    fn is_refused(&self, ret: &Ret) -> bool {
+    fn is_rejected(&self, ret: &Ret) -> bool {
         *ret == Ret::Swapped(false)
     }
 }

@@ -165,7 +165,7 @@ impl Operation for Op {
         matches!(self, Op::Watch(_))
     }
 
-    fn is_refused(&self, ret: &Ret) -> bool {
+    fn is_rejected(&self, ret: &Ret) -> bool {
         match ret {
             Ret::Received(received) => received.events.is_empty() && received.progress.is_none(),
             Ret::Compacted { .. } => true,

@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn rejected_removal_needs_no_heal() {
-        let is_healed = |refused: Option<&str>| {
+        let is_healed = |rejected: Option<&str>| {
             let line = |index, value| NemesisOp {
                 index,
                 time: index,
@@ -130,7 +130,7 @@ mod tests {
                 error: None,
             };
             let result =
-                json!({ "node": "n1", "evidence": { "removals": { "n1": { "refused": refused } } } });
+                json!({ "node": "n1", "evidence": { "removals": { "n1": { "refused": rejected } } } });
             are_all_healed(&[line(0, json!({ "node": "n1" })), line(1, result)])
         };
         assert!(is_healed(Some("no quorum")));

@@ -8,7 +8,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{self, Path, PathBuf};
 
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::references::{has_ending, named_files, normalized};
 use runner::Classifier;
 
@@ -47,12 +47,13 @@ pub(super) struct SystemFiles {
 impl SystemFiles {
     /// Finds and reads the files that the system file at `system` depends on. `compose_paths` lists the paths
     /// of its Compose project, and the bool is true if a path holds secrets or data.
-    pub(super) fn collect(system: &Path, compose_paths: &[(PathBuf, bool)]) -> Result<SystemFiles, Refusal> {
-        let wrong = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", system.display()));
-        let system = normalized(&path::absolute(system).map_err(|error| wrong(&error))?);
+    pub(super) fn collect(system: &Path, compose_paths: &[(PathBuf, bool)]) -> Result<SystemFiles, CliError> {
+        let usage_error =
+            |why: &dyn std::fmt::Display| CliError::usage(format_args!("{}: {why}", system.display()));
+        let system = normalized(&path::absolute(system).map_err(|error| usage_error(&error))?);
         let home = system.parent().unwrap_or(&system).to_owned();
         let mut files = SystemFiles::default();
-        let text = history::read_text(&system).map_err(|error| wrong(&error))?;
+        let text = history::read_text(&system).map_err(|error| usage_error(&error))?;
         let mut pending = VecDeque::from(named_files(&system, &text, &home));
         files.texts.insert(system.clone(), text);
         let mut data_directories = Vec::new();
@@ -140,7 +141,7 @@ impl SystemFiles {
 
     /// Writes redacted copies of the files into `report`, and returns their manifest. Files that can't be
     /// copied are added to `omitted`.
-    pub(super) fn copy_to(&mut self, report: &Path, secrets: &Secrets) -> Result<ReportFiles, Refusal> {
+    pub(super) fn copy_to(&mut self, report: &Path, secrets: &Secrets) -> Result<ReportFiles, CliError> {
         let mut manifest = ReportFiles::default();
         for (path, text) in &self.texts {
             let is_system = *path == self.system;
@@ -168,7 +169,7 @@ impl SystemFiles {
                     fs::Permissions::from_mode(if is_executable { 0o755 } else { 0o644 }),
                 )
             };
-            write().map_err(|error| Refusal::broken(format_args!("{}: {error}", target.display())))?;
+            write().map_err(|error| CliError::internal(format_args!("{}: {error}", target.display())))?;
             let used = secrets.variables().filter(|variable| copy.contains(&placeholder(variable)));
             manifest.variables.extend(used.map(str::to_owned));
             manifest.copies.insert(name.to_owned(), checksum(&copy));

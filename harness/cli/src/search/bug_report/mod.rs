@@ -18,7 +18,7 @@ mod tests;
 use std::fs::{self, File};
 use std::path::Path;
 
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::recheck::SavedFinding;
 use report::{Finding, Folder};
 use runner::systems::FROM_ENVIRONMENT;
@@ -55,7 +55,7 @@ pub(super) struct BugReport<'a> {
 }
 
 impl BugReport<'_> {
-    pub(super) fn write(&self, folder: &Folder) -> Result<(), Refusal> {
+    pub(super) fn write(&self, folder: &Folder) -> Result<(), CliError> {
         let is_file = runner::systems::is_file(self.plan.source());
         let compose_paths = self.plan.layout.compose_paths();
         let files = is_file
@@ -75,8 +75,9 @@ impl BugReport<'_> {
             // Skip a missing file. There is no history or log if the cluster did not start.
             let Ok(source) = File::open(self.run.join(name)) else { continue };
             let copied = redactions.copy(source, folder.create_file(name)?, name == HISTORY);
-            copied
-                .map_err(|error| Refusal::broken(format_args!("{}: {error}", folder.file(name).display())))?;
+            copied.map_err(|error| {
+                CliError::internal(format_args!("{}: {error}", folder.file(name).display()))
+            })?;
         }
         let readme = readme::Readme {
             report: self,
@@ -88,7 +89,7 @@ impl BugReport<'_> {
         let readme = readme.render(&redactions);
         folder.write(FILE, &readme.text)?;
         for (name, content) in &readme.attachments {
-            fs::create_dir_all(folder.file(ATTACHMENTS)).map_err(Refusal::broken)?;
+            fs::create_dir_all(folder.file(ATTACHMENTS)).map_err(CliError::internal)?;
             folder.write(name, content)?;
         }
 

@@ -25,7 +25,7 @@ use faulty_disk::model::NameModel;
 use history::text::count;
 use itertools::Itertools as _;
 use nemesis::{FaultEntry, FaultList, Kind, Link};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::series::Definition;
 use report::words::quote;
 use report::{Fact, Outcome, Rule, Verdict};
@@ -107,7 +107,7 @@ impl Mix {
     }
 
     /// Returns the mix for the flags of `harness search`. Rejects flags that no run would accept.
-    pub(super) fn new(mut fixed: Case) -> Result<Mix, Refusal> {
+    pub(super) fn new(mut fixed: Case) -> Result<Mix, CliError> {
         // Don't pass these flags directly to each run. `--seed` and `--fail-fast` apply to the search as a
         // whole, and `--chain` is added once the faults are chosen.
         fixed.chosen.seed = None;
@@ -147,13 +147,13 @@ impl Mix {
         };
         let needs_chain = mix.is_fixed("long-fault") || mix.is_fixed("steer-elections");
         if needs_chain && (mix.faults.is_empty() || mix.is_fixed("interval")) {
-            return Err(Refusal::wrong(
+            return Err(CliError::usage(
                 "--long-fault and --steer-elections can't be combined with --interval, --schedule or --nemesis none",
             ));
         }
         mix.select_sweeps();
         if (needs_chain || chain.is_some()) && mix.faults.is_empty() && !mix.sweeps.is_empty() {
-            return Err(Refusal::wrong(
+            return Err(CliError::usage(
                 "--chain, --long-fault and --steer-elections don't apply to faults at requests",
             ));
         }
@@ -308,18 +308,18 @@ impl Mix {
     }
 
     /// Rejects invalid values in the system file's `vary`, which the search would otherwise skip silently.
-    fn check_variations(&self) -> Result<(), Refusal> {
+    fn check_variations(&self) -> Result<(), CliError> {
         for variation in &self.variations {
             for (name, values) in variation.settings().filter(|(name, _)| !name.contains(':')) {
                 for value in values {
-                    let wrong = |error: Refusal| {
-                        Refusal::wrong(format_args!("{}: `vary`: {}", self.plan.source(), error.why()))
+                    let usage_error = |error: CliError| {
+                        CliError::usage(format_args!("{}: `vary`: {}", self.plan.source(), error.why()))
                     };
                     let mut alone =
-                        Case { generated: varied(name, value).map_err(wrong)?, ..Case::default() };
+                        Case { generated: varied(name, value).map_err(usage_error)?, ..Case::default() };
                     alone.chosen.common.system = Some(self.plan.source().to_owned());
                     alone.chosen.bin.clone_from(&self.fixed.chosen.bin);
-                    resolve(&alone).map_err(wrong)?;
+                    resolve(&alone).map_err(usage_error)?;
                 }
             }
         }
@@ -423,7 +423,7 @@ impl Mix {
     }
 
     /// Returns the files that must be unchanged for a part to resume.
-    pub(super) fn inputs(&self) -> Result<report::series::Inputs, Refusal> {
+    pub(super) fn inputs(&self) -> Result<report::series::Inputs, CliError> {
         crate::run::series::inputs(&self.plan)
     }
 
@@ -463,7 +463,7 @@ impl fmt::Display for Mix {
 }
 
 /// Returns the flag for an entry of the system file's `vary`.
-fn varied(name: &str, value: &str) -> Result<RunFlags, Refusal> {
+fn varied(name: &str, value: &str) -> Result<RunFlags, CliError> {
     let is_flag = Variation::FLAGS.contains(&name);
     let word = if is_flag { format!("--{name}={value}") } else { format!("--set={name}={value}") };
     Ok(RunArgs::parse(&[word])?.flags)

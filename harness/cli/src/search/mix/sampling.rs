@@ -10,7 +10,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
-use report::exit::Refusal;
+use report::exit::CliError;
 use workload::registry;
 
 use super::dimension::{NODES, WORKLOAD, variation};
@@ -46,7 +46,7 @@ pub(super) struct Batch {
 
 impl Mix {
     /// Returns the case of the run with this seed. It doesn't depend on the results of other runs.
-    pub(in crate::search) fn case(&self, seed: u64) -> Result<Case, Refusal> {
+    pub(in crate::search) fn case(&self, seed: u64) -> Result<Case, CliError> {
         let offset = seed.wrapping_sub(self.first_seed) % BATCH_SIZE;
         let first_seed = seed.wrapping_sub(offset);
         let mut batch = self.batch.lock().unwrap_or_else(PoisonError::into_inner);
@@ -68,7 +68,7 @@ impl Mix {
 
     /// Generates a replacement case for a seed whose sweep (a run that injects faults at every request) is
     /// [skipped](Mix::skips_sweep).
-    pub(in crate::search) fn case_without_sweep(&self, seed: u64) -> Result<Case, Refusal> {
+    pub(in crate::search) fn case_without_sweep(&self, seed: u64) -> Result<Case, CliError> {
         self.generate(seed, None, &mut Planner::default())
     }
 
@@ -82,7 +82,7 @@ impl Mix {
         (is_longer && case.generated.common.nemesis.is_none()).then_some(longer)
     }
 
-    fn generate(&self, seed: u64, sweep_index: Option<u64>, planner: &mut Planner) -> Result<Case, Refusal> {
+    fn generate(&self, seed: u64, sweep_index: Option<u64>, planner: &mut Planner) -> Result<Case, CliError> {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         // Use a separate random stream, because the run generates its faults from stream 0 of the same seed.
         rng.set_stream(u64::MAX);
@@ -133,7 +133,7 @@ impl Mix {
         }
     }
 
-    fn choose(&self, draft: &mut Draft<'_>) -> Result<RunFlags, Refusal> {
+    fn choose(&self, draft: &mut Draft<'_>) -> Result<RunFlags, CliError> {
         let pattern = self.choose_pattern(draft);
         let mut flags = self.choose_variations(draft)?;
         self.choose_nodes(draft, pattern, &mut flags);
@@ -174,7 +174,7 @@ impl Mix {
 
     /// Samples settings from the system file's `vary`. Each group is used in most runs, because non-default
     /// settings exercise rare code paths.
-    fn choose_variations(&self, draft: &mut Draft<'_>) -> Result<RunFlags, Refusal> {
+    fn choose_variations(&self, draft: &mut Draft<'_>) -> Result<RunFlags, CliError> {
         let mut flags = RunFlags::default();
         for (index, group) in self.variations.iter().enumerate() {
             let contradicts_goal = group.settings().any(|(name, values)| {

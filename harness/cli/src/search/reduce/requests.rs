@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use itertools::Itertools as _;
 use nemesis::{End, FaultEntry, RequestFault, Roles, Span, Start, Step, Time, Wait};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::{Finding, InjectedFault, Outcome};
 use runner::RealRun;
 
@@ -51,7 +51,7 @@ pub(super) struct Narrowing<'a> {
 impl Narrowing<'_> {
     /// Returns the smallest case with only request faults that reproduces the finding, or `None` if none was
     /// found. `run` is the original failed run of `case`.
-    pub(super) fn find(&self, case: &Case, run: &RealRun) -> Result<Option<NamedCase>, Refusal> {
+    pub(super) fn find(&self, case: &Case, run: &RealRun) -> Result<Option<NamedCase>, CliError> {
         if self.original.steps.iter().any(|step| step.request_fault().is_some()) {
             return self.narrow(&self.original.steps, run);
         }
@@ -89,7 +89,7 @@ impl Narrowing<'_> {
         Some(case)
     }
 
-    fn narrow(&self, steps: &[Step], run: &RealRun) -> Result<Option<NamedCase>, Refusal> {
+    fn narrow(&self, steps: &[Step], run: &RealRun) -> Result<Option<NamedCase>, CliError> {
         let roles = &self.original.roles;
         let mut suspects = ranked(steps, run, self.finding_in(run), roles);
         let mut tried: Vec<Vec<Step>> = Vec::new();
@@ -138,7 +138,7 @@ impl Narrowing<'_> {
 
     /// Returns a case with these steps if it fails `CONFIRMATIONS` times in a row. Tries brief faults first,
     /// because they make a recheck faster.
-    fn confirm(&self, steps: &[Step], run: &RealRun) -> Result<Option<Candidate>, Refusal> {
+    fn confirm(&self, steps: &[Step], run: &RealRun) -> Result<Option<Candidate>, CliError> {
         let mut brief = steps.to_vec();
         for step in brief.iter_mut().filter(|step| lasting(step) > MAX_GAP) {
             step.end = End::Lasting(Wait::Exactly(BRIEF_FAULT));
@@ -158,7 +158,7 @@ impl Narrowing<'_> {
         Ok(None)
     }
 
-    fn first_failure(&self, cases: &[Case]) -> Result<Option<(usize, Outcome)>, Refusal> {
+    fn first_failure(&self, cases: &[Case]) -> Result<Option<(usize, Outcome)>, CliError> {
         let mut first = None;
         self.tries.probe(cases, self.deadline, &mut |index, failed| {
             first = failed.map(|outcome| (index, outcome));

@@ -23,7 +23,7 @@ fn recorded(name: &str) -> Outcome {
 struct Playback<'a>(&'a [&'a str], SavedFinding);
 
 impl Variations for Playback<'_> {
-    fn run(&self, number: u64, _: &Path, _: &(dyn Fn() -> bool + Sync)) -> Result<Option<Outcome>, Refusal> {
+    fn run(&self, number: u64, _: &Path, _: &(dyn Fn() -> bool + Sync)) -> Result<Option<Outcome>, CliError> {
         let index = usize::try_from(number).unwrap().min(self.0.len() - 1);
         let mut outcome = recorded(self.0[index]);
         check_conditions(&self.1, &mut outcome)?;

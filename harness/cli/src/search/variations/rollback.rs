@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use nemesis::{Aim, Capability, End, Fault, Kind, Nodes, Roles, Schedule, Span, Start, Step, Time, Wait};
-use report::exit::Refusal;
+use report::exit::CliError;
 use report::recheck::{Control, ControlResult, SavedFinding};
 use report::signals::is_interrupted;
 use report::{Finding, Outcome};
@@ -84,7 +84,7 @@ fn suspects(finding: &SavedFinding, disk_faults: &[String]) -> BTreeSet<String> 
 
 /// If disk faults hit several roles, finds those that hold data, as opposed to only logs. After the fix, each
 /// gets its own control, so that one role can't cover for another.
-pub(super) fn data_roles(variations: &RunVariations, scratch: &Path) -> Result<BTreeSet<String>, Refusal> {
+pub(super) fn data_roles(variations: &RunVariations, scratch: &Path) -> Result<BTreeSet<String>, CliError> {
     let suspects = suspects(&variations.finding, &variations.disk_faults);
     let mut found = BTreeSet::new();
     if suspects.len() < 2 || variations.disk_faults.is_empty() {
@@ -109,7 +109,7 @@ impl Rollback<'_> {
         victims.flat_map(|role| role.nodes().iter().copied()).collect()
     }
 
-    fn case(&self, number: u64) -> Result<Case, Refusal> {
+    fn case(&self, number: u64) -> Result<Case, CliError> {
         let roles = self.variations.plan.layout.roles();
         let mut base = self.variations.variation(number);
         let schedule = base.schedule.as_deref().map(|text| parse_schedule(text, None, roles)).transpose()?;
@@ -161,7 +161,7 @@ impl Control for Rollback<'_> {
         number: u64,
         out: &Path,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, Refusal> {
+    ) -> Result<Option<Outcome>, CliError> {
         self.variations.launch(&self.case(number)?, number, out, must_stop)
     }
 

@@ -182,13 +182,13 @@ fn time_unit_is_required_if_it_affects_the_verdict() {
 #[test]
 fn flags_without_effect_get_a_note() {
     let write = "{:type :invoke :f :write :value 1 :time 1} {:type :ok :f :write :value 1 :time 9}";
-    let refused =
+    let rejected =
         format!("{write} {{:type :invoke :f :cas :value [1 2]}} {{:type :fail :error :cas-failed}}");
     let without_times = write.replace(":time", ":at");
     assert_says(with_file("check --semantics literal", write), 0, "--semantics had no effect");
     assert_says(with_file("check --time-unit ms", without_times), 0, "--time-unit had no effect");
     assert_says(with_file("check --online --time-limit 5", write), 0, "--time-limit had no effect");
-    let (code, said) = with_file("check --semantics literal --time-unit ms --online", refused);
+    let (code, said) = with_file("check --semantics literal --time-unit ms --online", rejected);
     assert!(
         code == 1 && said.contains("different value: cas-failed") && !said.contains("no effect"),
         "{said}"

@@ -242,8 +242,8 @@ fn node_may_fail_to_start_with_a_flipped_bit() {
     let step = "after = 20\nlasting = '1s'\nfault = 'bit-flip'\nnodes = 'all'";
     let dir = wrapped(&format!("{checks}; HARNESS_DATA=."), step);
     let run = survives(&dir, &WRAPPED.replace("limit 8", "limit 5"), &["bit-flip"]);
-    let refusal = &evidence(&dir, "heal-bit-flip")[0]["refusals"][0];
-    assert!(refusal["words"].as_str().is_some_and(|words| words.contains("differ")), "{run}");
+    let rejection = &evidence(&dir, "heal-bit-flip")[0]["refusals"][0];
+    assert!(rejection["words"].as_str().is_some_and(|words| words.contains("differ")), "{run}");
 }
 
 #[test]

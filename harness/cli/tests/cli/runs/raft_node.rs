@@ -224,7 +224,7 @@ fn failed_removal_of_a_member_is_reported() {
     run.assert_verdict("valid");
     let mut untested = run.report["untested"].as_array().unwrap().iter();
     assert!(untested.any(|untested| untested["fault"] == "membership"), "{run}");
-    let refused = &evidence(&dir, "membership")[0]["removals"]["n1"]["refused"];
-    assert_eq!(refused, "no node returned the list of members", "{run}");
+    let rejected = &evidence(&dir, "membership")[0]["removals"]["n1"]["refused"];
+    assert_eq!(rejected, "no node returned the list of members", "{run}");
     assert!(evidence(&dir, "heal-membership")[0]["joinings"].is_null(), "no member had to join");
 }

@@ -202,11 +202,11 @@ fn postgres_is_left_as_it_was_found() {
     let sockets = server.dir.path().to_str().unwrap();
     let port = server.fill("PORT");
     let variables = [("PGHOST", sockets), ("PGPORT", &port), ("PGUSER", "tester"), ("PGDATABASE", "scratch")];
-    let refused = server.run_with(&variables, "--system postgres:// --time-limit 1");
+    let rejected = server.run_with(&variables, "--system postgres:// --time-limit 1");
     for name in ["publication `everything`", "publication `of_schema`", "slot `capture`", "trigger `audit`"] {
-        assert!(refused.code == Some(254) && refused.stderr.contains(name), "{name}: {refused}");
+        assert!(rejected.code == Some(254) && rejected.stderr.contains(name), "{name}: {rejected}");
     }
-    assert!(!refused.stderr.contains("harmless"), "{refused}");
+    assert!(!rejected.stderr.contains("harmless"), "{rejected}");
 }
 
 /// The harness starts the application, and only the database is external.
@@ -345,10 +345,10 @@ fn redis_keeps_its_other_keys() {
     assert!(next.stderr.contains(&format!("heal {}\n", killed.display())), "{next}");
     let next = server.assert_password_hidden(next);
     assert_eq!(super::record(&server.dir, "case.json")["password_variable"], "SECRET_URL_PASSWORD", "{next}");
-    let refused = heal(&killed, "wrong");
+    let rejected = heal(&killed, "wrong");
     assert!(
-        refused.code == Some(255) && refused.stderr.contains("could not heal or remove: the keys"),
-        "{refused}"
+        rejected.code == Some(255) && rejected.stderr.contains("could not heal or remove: the keys"),
+        "{rejected}"
     );
     assert_eq!((heal(&killed, PASSWORD).code, keys()), (Some(0), before));
 }

@@ -76,8 +76,8 @@ fn wrong_input_is_rejected_before_any_run() {
         ("run --chain 3", "--chain needs faults"),
         ("reduce .", "expected the directory of a run"),
     ] {
-        let refused = harness(&dir, words);
-        assert!(refused.code == Some(254) && refused.stderr.contains(why), "{words}: {refused}");
+        let rejected = harness(&dir, words);
+        assert!(rejected.code == Some(254) && rejected.stderr.contains(why), "{words}: {rejected}");
     }
 }
 

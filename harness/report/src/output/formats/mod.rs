@@ -14,7 +14,7 @@ use std::time::Duration;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
 
 use crate::Verdict;
-use crate::exit::Refusal;
+use crate::exit::CliError;
 use crate::flags::writable_file;
 
 const FORMATS: &[Format] = &[junit::FORMAT, markdown::FORMAT];
@@ -77,7 +77,7 @@ impl TestCase {
     }
 
     /// Creates a test case for a test that ended with an error. Its verdict is unknown.
-    pub fn of_error(name: &str, error: &Refusal) -> TestCase {
+    pub fn of_error(name: &str, error: &CliError) -> TestCase {
         TestCase::new(name, Verdict::Unknown, error.why())
     }
 }
@@ -111,33 +111,33 @@ impl Reports {
     }
 
     /// Checks that the files are writable, so that a bad path is reported before a long run starts.
-    pub fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), CliError> {
         for (format, path) in &self.files {
             match format.writing {
                 Writing::Replace(_) => writable_file(&format!("--{}", format.flag), path)?,
-                Writing::Append => check_append(path).map_err(|error| format.refusal(path, &error))?,
+                Writing::Append => check_append(path).map_err(|error| format.to_cli_error(path, &error))?,
             }
         }
         Ok(())
     }
 
     /// Writes the files.
-    pub fn write(&self, title: &str, cases: &[TestCase]) -> Result<(), Refusal> {
+    pub fn write(&self, title: &str, cases: &[TestCase]) -> Result<(), CliError> {
         for (format, path) in &self.files {
             let text = (format.render)(title, cases);
             let written = match format.writing {
                 Writing::Replace(_) => fs::write(path, text),
                 Writing::Append => append(path, &text),
             };
-            written.map_err(|error| format.refusal(path, &error))?;
+            written.map_err(|error| format.to_cli_error(path, &error))?;
         }
         Ok(())
     }
 }
 
 impl Format {
-    fn refusal(&self, path: &Path, error: &io::Error) -> Refusal {
-        Refusal::wrong(format_args!("--{} {}: {error}", self.flag, path.display()))
+    fn to_cli_error(&self, path: &Path, error: &io::Error) -> CliError {
+        CliError::usage(format_args!("--{} {}: {error}", self.flag, path.display()))
     }
 }
 

@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use history::printable;
 
 use self::layout::{Block, Screen, Section};
-use crate::exit::Refusal;
+use crate::exit::CliError;
 use crate::render::{self, abridged};
 use crate::words::quote;
 use crate::{Coverage, Folder, Synopsis, Verdict};
@@ -132,7 +132,7 @@ impl TerminalSummary {
     ///
     /// Output to a terminal is colored, unless `NO_COLOR` is set. Output to a file or pipe ends with a
     /// `verdict: …` line for scripts.
-    pub fn print(&self, is_complete: bool) -> Result<(), Refusal> {
+    pub fn print(&self, is_complete: bool) -> Result<(), CliError> {
         let stdout = io::stdout();
         let columns = terminal_size::terminal_size_of(&stdout).map(|(width, _)| usize::from(width.0));
         let text = self.render(Screen { is_terminal: stdout.is_terminal(), columns, is_complete });

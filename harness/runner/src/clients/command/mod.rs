@@ -167,8 +167,8 @@ struct Line {
     result: Option<Value>,
     error: Option<Value>,
     /// True if the system rejected the op because of its stored data, rather than failing because of a fault.
-    #[serde(default)]
-    refused: bool,
+    #[serde(rename = "refused", default)]
+    rejected: bool,
     /// The program's own verdict on whether the result is correct, if it checked the result.
     verdict: Option<Ruling>,
     /// `offset`, `redelivered` and `confirmed` are optional fields that are merged into the result. See
@@ -353,7 +353,7 @@ fn record_outcome(
                 of_the_system @ ClientError::InvalidResponse(_) => of_the_system,
             });
         }
-        Kind::Fail if line.refused => pending.refused(error()),
+        Kind::Fail if line.rejected => pending.rejected(error()),
         Kind::Fail => pending.failed(error()),
         Kind::Info => pending.unknown(error()),
     }

@@ -33,7 +33,7 @@ pub(crate) enum Changed {
     /// The change took effect for this member.
     Done(Member),
     /// The change had not taken effect by the deadline. Holds the last error.
-    Refused(String),
+    Rejected(String),
     /// The member list could not be read, so the outcome is unknown. Holds the last error.
     Unknown(String),
 }
@@ -156,7 +156,7 @@ impl MembershipClient {
             None => Changed::Unknown(self.last.clone()),
             Some(members) => match wanted(&members) {
                 Some(member) => Changed::Done(member),
-                None => Changed::Refused(self.last.clone()),
+                None => Changed::Rejected(self.last.clone()),
             },
         }
     }

@@ -52,7 +52,7 @@ impl Membership for Members {
         let member = number(found.id);
         let why = match cluster.wait_for(members.remove(&found, deadline)) {
             Changed::Done(_) => return Ok(Removed::Yes { member }),
-            Changed::Refused(why) => why,
+            Changed::Rejected(why) => why,
             Changed::Unknown(why) => format!("it is unknown whether it was removed: {why}"),
         };
         cluster.slots.doubtful.insert(node);
@@ -79,7 +79,7 @@ impl Membership for Members {
         }
         let member = match cluster.wait_for(members.add(&url, deadline)) {
             Changed::Done(member) => member,
-            Changed::Refused(why) | Changed::Unknown(why) => {
+            Changed::Rejected(why) | Changed::Unknown(why) => {
                 let doubt = format!("no member could be added on {node} within {} s: {why}", JOIN.as_secs());
                 cluster.slots.doubts.push(doubt);
                 return Ok((None, Vec::new()));
@@ -100,7 +100,7 @@ impl Membership for Members {
         };
         let promoted = runtime.block_on(members.promote(member.id, deadline, watch))?;
         let votes = matches!(promoted, Changed::Done(_));
-        if let Changed::Refused(why) | Changed::Unknown(why) = promoted {
+        if let Changed::Rejected(why) | Changed::Unknown(why) = promoted {
             let named = number(member.id);
             let seconds = JOIN.as_secs();
             let doubt = format!("member {named} on {node} did not become a voter within {seconds} s: {why}");

@@ -167,8 +167,8 @@ impl Client {
         let serializable = self.reads == Reads::Local && pending.asked().1.f == "read";
         let token = match timeout_at(deadline, self.token()).await {
             Ok(Ok(token)) => token,
-            refused => {
-                let why = refused.ok().and_then(Result::err).map(|status| root(&status));
+            rejected => {
+                let why = rejected.ok().and_then(Result::err).map(|status| root(&status));
                 pending.failed(format!("not logged in: {}", why.as_deref().unwrap_or("no response in time")));
                 return Ok(());
             }

@@ -37,10 +37,10 @@ impl protocol::Probe for Probe {
 
     /// True if the node serves a linearizable read, which requires a leader with a quorum.
     fn serves(&self) -> BoxFuture<'_, bool> {
-        self.refusal().map(|refusal| refusal.is_none()).boxed()
+        self.rejection().map(|rejection| rejection.is_none()).boxed()
     }
 
-    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+    fn rejection(&self) -> BoxFuture<'_, Option<String>> {
         let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
         async move { probe_call(RANGE.call(&self.0, request)).await.err().as_ref().map(describe) }.boxed()
     }

@@ -43,9 +43,9 @@ async fn invoke<W: Asking + Commands>(
 }
 
 /// A client whose calls all fail with this status. The flag is true if the calls are writes.
-struct Refused(bool, Status);
+struct FailingClient(bool, Status);
 
-impl protocol::Client for Refused {
+impl protocol::Client for FailingClient {
     fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         classify(pending, self.0, &self.1);
         std::future::ready(Ok(())).boxed()
@@ -53,7 +53,7 @@ impl protocol::Client for Refused {
 }
 
 async fn classified(changes: bool, code: Code, text: &str) -> Outcome<Ret> {
-    let mut client = Refused(changes, Status::new(code, text));
+    let mut client = FailingClient(changes, Status::new(code, text));
     open_op::ask(&mut client, &Registers::register(), None, &Op::Read).await.unwrap()
 }
 
@@ -222,8 +222,8 @@ async fn response_to_the_second_call_decides_the_outcome() {
     assert_eq!(outcome, Outcome::Ok(bank::Ret::Moved(true)));
     let outcome = transfer(true, succeeded(false)).await.unwrap();
     assert_eq!(outcome, Outcome::Fail(workload::store::OVERTAKEN.to_owned()));
-    let refused = Status::unavailable("etcdserver: no leader");
-    let outcome = transfer(true, MockResponse::Failure(refused)).await.unwrap();
+    let rejected = Status::unavailable("etcdserver: no leader");
+    let outcome = transfer(true, MockResponse::Failure(rejected)).await.unwrap();
     assert_eq!(outcome, Outcome::Fail("etcdserver: no leader".to_owned()));
     let doubtful = Status::unavailable("etcdserver: leader changed");
     let outcome = transfer(true, MockResponse::Failure(doubtful)).await.unwrap();

@@ -66,7 +66,7 @@ pub(super) enum Cause {
     NoEffect,
     /// The request had no effect, because a healthy service rejected it based on its data, as with 409
     /// Conflict.
-    Refusal,
+    Rejection,
     /// The request had no effect, because the client isn't logged in.
     Logout,
     /// The request may have taken effect.
@@ -86,7 +86,7 @@ impl protocol::Client for Client {
             match self.execute(&f, &value, pending.timeout).await {
                 Ok(answer) => return pending.answered(&Answered { value, result: Some(answer) }),
                 Err(Failure { cause: Cause::NoEffect, why }) => pending.failed(why),
-                Err(Failure { cause: Cause::Refusal, why }) => pending.refused(why),
+                Err(Failure { cause: Cause::Rejection, why }) => pending.rejected(why),
                 Err(Failure { cause: Cause::Logout, why }) => pending.logged_out(why),
                 Err(Failure { cause: Cause::Unknown, why }) => pending.unknown(why),
             }
@@ -329,7 +329,7 @@ impl Client {
         } else if leads_to_login || self.login.is_some() && ends_login && !is_listed(&kind.ok) {
             Some(Cause::Logout)
         } else if is_listed(&kind.fail) {
-            Some(if is_about_data(status) { Cause::Refusal } else { Cause::NoEffect })
+            Some(if is_about_data(status) { Cause::Rejection } else { Cause::NoEffect })
         } else {
             (!is_listed(&kind.ok)).then_some(Cause::Unknown)
         }
@@ -386,9 +386,9 @@ mod tests {
 
     #[test]
     fn only_data_errors_count_as_rejections() {
-        let is_refusal = |status| is_about_data(StatusCode::from_u16(status).unwrap());
-        assert!([404, 409, 412, 422].into_iter().all(is_refusal));
-        assert!(![302, 401, 429, 500, 503].into_iter().any(is_refusal));
+        let is_rejection = |status| is_about_data(StatusCode::from_u16(status).unwrap());
+        assert!([404, 409, 412, 422].into_iter().all(is_rejection));
+        assert!(![302, 401, 429, 500, 503].into_iter().any(is_rejection));
     }
 
     #[test]
@@ -398,8 +398,8 @@ mod tests {
         let of_step = |position, cause: Cause| of_op(cause.because(""), &steps, position).cause;
         assert_eq!(of_step(0, Cause::Unknown), Cause::NoEffect);
         assert_eq!(of_step(1, Cause::Unknown), Cause::Unknown);
-        assert_eq!(of_step(1, Cause::Refusal), Cause::Refusal);
-        assert_eq!(of_step(2, Cause::Refusal), Cause::Unknown);
+        assert_eq!(of_step(1, Cause::Rejection), Cause::Rejection);
+        assert_eq!(of_step(2, Cause::Rejection), Cause::Unknown);
         assert_eq!(of_step(2, Cause::Logout), Cause::Unknown);
     }
 }

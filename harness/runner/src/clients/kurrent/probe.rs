@@ -83,10 +83,10 @@ impl protocol::Probe for Probe {
 
     /// True if the node serves a linearizable read.
     fn serves(&self) -> BoxFuture<'_, bool> {
-        self.refusal().map(|refusal| refusal.is_none()).boxed()
+        self.rejection().map(|rejection| rejection.is_none()).boxed()
     }
 
-    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+    fn rejection(&self) -> BoxFuture<'_, Option<String>> {
         let mut streams = StreamsClient::new(self.credentials.authorize(self.channel.clone()));
         let request = super::read(&Key::new("health"), Some(1));
         async move {

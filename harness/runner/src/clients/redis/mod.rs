@@ -360,10 +360,10 @@ impl Connection {
         }
         // Keep the first error. Redis Cluster redirects the read when it is queued, and `EXEC` then reports
         // only that the transaction was aborted.
-        let mut refusal = None;
+        let mut rejection = None;
         for _queued in 0..3 {
             if let error @ Answer::Error(_) = resp::receive(&mut self.stream, &mut self.read).await? {
-                refusal.get_or_insert(error);
+                rejection.get_or_insert(error);
             }
         }
         match resp::receive(&mut self.stream, &mut self.read).await? {
@@ -373,7 +373,7 @@ impl Connection {
                 }
                 _ => Ok(Answer::Error("READONLY this is a replica".to_owned())),
             },
-            other => Ok(refusal.unwrap_or(other)),
+            other => Ok(rejection.unwrap_or(other)),
         }
     }
 }

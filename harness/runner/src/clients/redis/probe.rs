@@ -96,7 +96,7 @@ impl protocol::Probe for Probe {
         self.check().map(|result| result.is_ok()).boxed()
     }
 
-    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+    fn rejection(&self) -> BoxFuture<'_, Option<String>> {
         self.check().map(|result| result.err().map(|error| error.to_string())).boxed()
     }
 }

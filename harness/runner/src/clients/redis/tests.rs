@@ -93,16 +93,16 @@ async fn write_is_in_doubt_if_its_connection_breaks() {
 }
 
 #[tokio::test]
-async fn connection_refused_means_fail_and_wrong_data_is_invalid() {
+async fn connection_rejected_means_fail_and_wrong_data_is_invalid() {
     let _clock = stop_clock();
     let port = nemesis_net::Port::reserve().unwrap();
-    let refused = ask(
+    let rejected = ask(
         &mut *Redis(Login::default()).client(NodeId(1), &Endpoints::at(port.address()), Reads::Local),
         WRITE,
     )
     .await
     .unwrap();
-    assert!(matches!(&refused, Outcome::Fail(why) if why.contains("refused")), "{refused:?}");
+    assert!(matches!(&rejected, Outcome::Fail(why) if why.contains("refused")), "{rejected:?}");
     let address = server(vec!["$3\r\nabc\r\n"]).await;
     let error =
         ask(&mut *Redis(Login::default()).client(NodeId(1), &Endpoints::at(address), Reads::Local), Op::Read)

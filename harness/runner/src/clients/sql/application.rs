@@ -131,7 +131,7 @@ impl QuerySession for QueryAtNode<'_> {
             match within(limit, self.run()).await {
                 Ok(Ok(rows)) => Ok(rows),
                 Ok(Err(failure)) if is_about_query(self.query.dialect, &failure) => {
-                    Err(QueryError::Refused(failure.why()))
+                    Err(QueryError::Rejected(failure.why()))
                 }
                 Ok(Err(failure)) | Err(failure) => Err(QueryError::Unavailable(failure.why())),
             }
@@ -169,7 +169,7 @@ async fn begin_query(session: &mut dyn Session, dialect: Dialect) -> Result<(), 
     match session.run("SET LOCAL row_security = off").await {
         // A PostgreSQL-compatible database may lack this setting. The error aborts the transaction, so begin
         // again without the setting.
-        Err(Failure::Refused { code, .. }) if ["42704", "0A000"].contains(&code.as_str()) => {
+        Err(Failure::Rejected { code, .. }) if ["42704", "0A000"].contains(&code.as_str()) => {
             session.run("ROLLBACK").await?;
             session.run(BEGIN).await.map(drop)
         }
@@ -180,7 +180,7 @@ async fn begin_query(session: &mut dyn Session, dialect: Dialect) -> Result<(), 
 /// True if the server rejected the query itself. False for connection errors, conflicts, exhausted resources
 /// and shutdowns.
 fn is_about_query(dialect: Dialect, failure: &Failure) -> bool {
-    let Failure::Refused { code, .. } = failure else { return false };
+    let Failure::Rejected { code, .. } = failure else { return false };
     match dialect {
         Dialect::Postgres => !["08", "40", "53", "57", "58"].iter().any(|class| code.starts_with(class)),
         Dialect::MySql => !["1047", "1053", "1205", "1213", "1317", "1927"].contains(&code.as_str()),

@@ -159,7 +159,7 @@ impl Dialect {
     /// True if a statement was rejected because of a constraint, an invalid value, or user code such as a
     /// trigger.
     pub(super) fn is_about_data(self, failure: &Failure) -> bool {
-        let Failure::Refused { code, .. } = failure else { return false };
+        let Failure::Rejected { code, .. } = failure else { return false };
         match self {
             Dialect::Postgres => ["22", "23", "P0"].iter().any(|class| code.starts_with(class)),
             Dialect::MySql => ["1048", "1062", "1264", "1451", "1452", "1644", "1690", "3819", "4025"]
@@ -174,7 +174,7 @@ impl Dialect {
             // 1932 means that the table's definition exists, but the storage engine doesn't have the table.
             Dialect::MySql => &["1146", "1932"],
         };
-        matches!(failure, Failure::Refused { code, .. } if known.contains(&code.as_str()))
+        matches!(failure, Failure::Rejected { code, .. } if known.contains(&code.as_str()))
     }
 }
 

@@ -293,7 +293,7 @@ impl Client {
                     self.session = Some(session);
                 }
                 let is_conflict = match &failure {
-                    Failure::Refused { code, .. } => self.dialect.is_conflict(code),
+                    Failure::Rejected { code, .. } => self.dialect.is_conflict(code),
                     Failure::RolledBack(_) => true,
                     Failure::Lost(_) => false,
                 };
@@ -304,7 +304,7 @@ impl Client {
                 } else if is_conflict {
                     pending.conflicted(why);
                 } else if is_about_data {
-                    pending.refused(why);
+                    pending.rejected(why);
                 } else {
                     pending.failed(why);
                 }

@@ -67,7 +67,9 @@ fn text(value: Value) -> Option<String> {
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         match error {
-            Error::Server(error) => Failure::Refused { code: error.code.to_string(), message: error.message },
+            Error::Server(error) => {
+                Failure::Rejected { code: error.code.to_string(), message: error.message }
+            }
             Error::Io(IoError::Io(error)) => error.into(),
             other => Failure::Lost(other.to_string()),
         }

@@ -62,7 +62,7 @@ impl Connection {
                     status.value()?.clone_into(&mut connection.version);
                 }
                 Message::ReadyForQuery(_) => return Ok(connection),
-                Message::ErrorResponse(body) => return Err(refusal(body.fields())),
+                Message::ErrorResponse(body) => return Err(rejection(body.fields())),
                 _ => {}
             }
         }
@@ -109,7 +109,7 @@ impl Connection {
                     scram.as_mut().ok_or_else(unexpected)?.finish(body.data())?;
                     awaits_binding = false;
                 }
-                Message::ErrorResponse(body) => return Err(refusal(body.fields())),
+                Message::ErrorResponse(body) => return Err(rejection(body.fields())),
                 _ => {
                     return Err(Failure::Lost(
                         "the server requested an unsupported authentication method".to_owned(),
@@ -123,11 +123,11 @@ impl Connection {
     async fn query(&mut self, sql: &str) -> Result<Answer, Failure> {
         self.send(|out| frontend::query(sql, out)).await?;
         let mut answer = Answer::default();
-        let mut refused = None;
+        let mut rejected = None;
         loop {
             let message = match self.receive().await {
                 Ok(message) => message,
-                Err(error) => return Err(refused.map_or_else(|| error.into(), closed_after)),
+                Err(error) => return Err(rejected.map_or_else(|| error.into(), closed_after)),
             };
             match message {
                 Message::RowDescription(body) => {
@@ -149,8 +149,8 @@ impl Connection {
                         answer.warning = notice.remove(&b'M');
                     }
                 }
-                Message::ErrorResponse(body) => refused = Some(refusal(body.fields())),
-                Message::ReadyForQuery(_) => return refused.map_or(Ok(answer), Err),
+                Message::ErrorResponse(body) => rejected = Some(rejection(body.fields())),
+                Message::ReadyForQuery(_) => return rejected.map_or(Ok(answer), Err),
                 _ => {}
             }
         }
@@ -208,8 +208,8 @@ async fn connect(transport: &Transport, address: SocketAddr) -> io::Result<Secur
 
 /// Treats an error that was followed by a disconnect as a lost connection. Such an error doesn't say whether
 /// the request took effect.
-fn closed_after(refusal: Failure) -> Failure {
-    Failure::Lost(format!("the server closed the connection: {}", refusal.why()))
+fn closed_after(rejection: Failure) -> Failure {
+    Failure::Lost(format!("the server closed the connection: {}", rejection.why()))
 }
 
 fn unexpected() -> Failure {
@@ -224,10 +224,10 @@ fn texts(row: &DataRowBody) -> io::Result<Vec<Option<String>>> {
     row.ranges().map(|range| range.map(text).transpose()).collect()
 }
 
-fn refusal(fields: ErrorFields<'_>) -> Failure {
+fn rejection(fields: ErrorFields<'_>) -> Failure {
     let mut texts = texts_of(fields);
     let mut text = |letter| texts.remove(&letter).unwrap_or_default();
-    Failure::Refused { code: text(b'C'), message: text(b'M') }
+    Failure::Rejected { code: text(b'C'), message: text(b'M') }
 }
 
 /// The fields of an error or a notice, by their one-letter type code.

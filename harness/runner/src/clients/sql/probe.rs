@@ -35,7 +35,7 @@ impl Probe {
     async fn ask(&self) -> Result<NodeStatus, Failure> {
         let (version, term) =
             match within(self.login.transport.probe_timeout(), self.version_and_term()).await {
-                Err(Failure::Refused { code, .. })
+                Err(Failure::Rejected { code, .. })
                     if !self.needs_login && !UNAVAILABLE.contains(&code.as_str()) =>
                 {
                     (String::new(), None)
@@ -73,7 +73,7 @@ impl Probe {
 /// compatible database might.
 pub(super) async fn value(session: &mut dyn Session, sql: &str) -> Result<Option<String>, Failure> {
     match session.run(sql).await {
-        Err(Failure::Refused { .. }) => Ok(None),
+        Err(Failure::Rejected { .. }) => Ok(None),
         answer => Ok(answer?.rows.into_iter().flatten().flatten().next_back()),
     }
 }
@@ -87,7 +87,7 @@ impl protocol::Probe for Probe {
         self.ask().map(|status| status.is_ok()).boxed()
     }
 
-    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+    fn rejection(&self) -> BoxFuture<'_, Option<String>> {
         self.ask().map(|status| status.err().map(Failure::why)).boxed()
     }
 }

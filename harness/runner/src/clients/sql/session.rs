@@ -32,7 +32,7 @@ pub(super) struct Answer {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Failure {
     /// The server rejected the statement with this error code.
-    Refused { code: String, message: String },
+    Rejected { code: String, message: String },
     /// The transaction was rolled back for this reason, without a server error.
     RolledBack(&'static str),
     /// The response was missing or couldn't be interpreted.
@@ -49,7 +49,7 @@ impl Failure {
     /// Formats the failure as a message.
     pub(super) fn why(self) -> String {
         match self {
-            Failure::Refused { code, message } => format!("{code} {message}"),
+            Failure::Rejected { code, message } => format!("{code} {message}"),
             Failure::RolledBack(why) => format!("rolled back: {why}"),
             Failure::Lost(why) => why,
         }

@@ -117,12 +117,12 @@ impl Sql {
                 Ok(Some(_)) if has_transactions => {
                     // Reject a server that doesn't allow transactions. Single statements would still succeed,
                     // so the run could pass without testing any transaction.
-                    if let Some(refusal) = self.refusal_of_transaction(nodes[&node], plan).await {
+                    if let Some(rejection) = self.rejection_of_transaction(nodes[&node], plan).await {
                         let level = plan.load.isolation;
                         let workload = plan.workload.entry();
                         return Some(format!(
                             "{node} does not allow transactions at {level}, which the workload {workload} \
-                             needs: {refusal}"
+                             needs: {rejection}"
                         ));
                     }
                 }
@@ -141,7 +141,7 @@ impl Sql {
     }
 
     /// Tries a transaction that changes nothing, and returns the error if the node rejects it.
-    async fn refusal_of_transaction(&self, address: SocketAddr, plan: &Plan) -> Option<String> {
+    async fn rejection_of_transaction(&self, address: SocketAddr, plan: &Plan) -> Option<String> {
         let attempt = async {
             let mut session = self.open(address).await.ok()?;
             for sql in [&self.dialect.begin(plan.load.isolation), "SELECT 1", "COMMIT"] {

@@ -71,7 +71,7 @@ async fn of_postgres(session: &mut dyn Session) -> Result<Survey, Failure> {
             Err(failure) if Dialect::Postgres.is_missing_table(&failure) => {}
             // Only warn if a feature or privilege is missing. Any other error, such as a timeout, fails the
             // check because it may hide a hazard.
-            Err(Failure::Refused { code, message }) if is_permanent(&code) => {
+            Err(Failure::Rejected { code, message }) if is_permanent(&code) => {
                 survey
                     .doubts
                     .push(format!("cannot check for any {what} that would affect the run: {message}"));
@@ -143,7 +143,7 @@ pub(super) async fn is_on(session: &mut dyn Session, query: &str) -> Result<bool
 async fn first_allowed(session: &mut dyn Session, statements: &[&str]) -> Result<Option<Answer>, Failure> {
     for statement in statements {
         match session.run(statement).await {
-            Err(Failure::Refused { .. }) => {}
+            Err(Failure::Rejected { .. }) => {}
             answer => return answer.map(Some),
         }
     }

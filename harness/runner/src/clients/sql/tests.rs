@@ -30,8 +30,8 @@ impl Session for Scripted {
     }
 }
 
-fn refused(code: &str) -> Result<Answer, Failure> {
-    Err(Failure::Refused { code: code.to_owned(), message: "why".to_owned() })
+fn rejected(code: &str) -> Result<Answer, Failure> {
+    Err(Failure::Rejected { code: code.to_owned(), message: "why".to_owned() })
 }
 
 fn lost() -> Result<Answer, Failure> {
@@ -61,10 +61,10 @@ fn client(dialect: Dialect, answers: impl Into<Script>) -> (Client, Arc<Mutex<Ve
 async fn change_failed_only_if_the_server_says_so() {
     let cas = Op::Cas { from: 1, to: 2 };
     for (op, answer, expected, session_stays) in [
-        (Op::Write(1), refused("40001"), "fail", true),
-        (Op::Write(1), refused("57014"), "info", true), // cancelled: perhaps while it waited for a replica
-        (Op::Write(1), refused("0A000"), "fail", true), // a replica was asked for the level serializable
-        (Op::Write(1), refused("42501"), "fail", true),
+        (Op::Write(1), rejected("40001"), "fail", true),
+        (Op::Write(1), rejected("57014"), "info", true), // cancelled: perhaps while it waited for a replica
+        (Op::Write(1), rejected("0A000"), "fail", true), // a replica was asked for the level serializable
+        (Op::Write(1), rejected("42501"), "fail", true),
         (Op::Write(1), lost(), "info", false),
         (
             Op::Write(1),
@@ -74,7 +74,7 @@ async fn change_failed_only_if_the_server_says_so() {
         ),
         (cas, Ok(Answer { changed: 1, ..Answer::default() }), "ok", true),
         (Op::Read, lost(), "fail", false),
-        (Op::Read, refused("57014"), "fail", true),
+        (Op::Read, rejected("57014"), "fail", true),
     ] {
         let (mut client, _) = client(Dialect::Postgres, [answer.clone()]);
         let outcome = execution::ask(&mut client, &Registers::cas_register(), None, &op).await.unwrap();
@@ -120,8 +120,8 @@ async fn transaction_is_in_doubt_only_from_its_commit_on() {
         (vec![fine(), lost()], false),
         (vec![fine(), fine(), lost()], false),
         (vec![fine(), fine(), fine(), lost()], true),
-        (vec![fine(), fine(), fine(), refused("40001")], false),
-        (vec![fine(), fine(), fine(), refused("XX000")], true),
+        (vec![fine(), fine(), fine(), rejected("40001")], false),
+        (vec![fine(), fine(), fine(), rejected("XX000")], true),
         (vec![fine(), fine(), fine(), rolled_back], false),
     ] {
         let (mut client, _) = client(Dialect::Postgres, answers.clone());
@@ -158,7 +158,7 @@ async fn reports_show_the_statements_that_were_sent() {
 async fn single_statement_names_its_level_and_rolls_back() {
     for dialect in [Dialect::Postgres, Dialect::MySql] {
         for op in [Op::Read, Op::Write(1), Op::Cas { from: 1, to: 2 }] {
-            let (mut client, sent) = client(dialect, [refused("40001")]);
+            let (mut client, sent) = client(dialect, [rejected("40001")]);
             execution::ask(&mut client, &Registers::cas_register(), None, &op).await.unwrap();
             let sent = sent.lock().unwrap();
             assert!(sent[0].contains("ISOLATION LEVEL SERIALIZABLE; "), "{sent:?}");

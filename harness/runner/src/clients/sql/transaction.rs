@@ -109,7 +109,7 @@ impl<'a> Transaction<'a> {
     /// True if the transaction may have committed despite this failure.
     pub(super) fn is_in_doubt(&self, failure: &Failure) -> bool {
         let is_definite = |code: &str| self.dialect.is_definite(code);
-        self.may_have_committed && !matches!(failure, Failure::Refused { code, .. } if is_definite(code))
+        self.may_have_committed && !matches!(failure, Failure::Rejected { code, .. } if is_definite(code))
     }
 
     /// Rolls back any open transaction, unless the connection was lost. Returns true if the session can be

@@ -92,11 +92,11 @@ impl Cluster {
             let is_meant = |(on, begun, _): &mut (NodeId, DiskFault, _)| on == node && *begun == disk_fault;
             let before = self.disks.before.extract_if(.., is_meant).last().map(|(.., counts)| counts);
             let now = Control::open(&self.member(*node)?.endpoints.faults())?.counts()?;
-            let Counts { slowed, refused_writes, failed_syncs, lost, .. } =
+            let Counts { slowed, rejected_writes, failed_syncs, lost, .. } =
                 now.since(before.unwrap_or_default());
             let effect = match disk_fault {
                 DiskFault::Slow(_) => DiskCounts { slowed, ..DiskCounts::default() },
-                DiskFault::Full => DiskCounts { errors: refused_writes, ..DiskCounts::default() },
+                DiskFault::Full => DiskCounts { errors: rejected_writes, ..DiskCounts::default() },
                 DiskFault::FailedSync => DiskCounts { errors: failed_syncs, lost, ..DiskCounts::default() },
             };
             effects.insert(*node, effect);
@@ -131,7 +131,7 @@ impl Cluster {
 /// True if the disk errors in `counts` explain this exit status.
 fn explains(counts: Counts, status: ExitStatus) -> bool {
     let fits = |code| match code {
-        EXIT_DISK_FULL => counts.refused_writes > 0,
+        EXIT_DISK_FULL => counts.rejected_writes > 0,
         code => FAILED.contains(&code) && counts.failed_syncs > 0,
     };
     counts.fatal > 0 && status.code().is_some_and(fits)
@@ -160,9 +160,9 @@ mod tests {
 
     #[test]
     fn exit_is_expected_only_if_the_disk_explains_it() {
-        let full = Counts { refused_writes: 1, fatal: 1, ..Counts::default() };
+        let full = Counts { rejected_writes: 1, fatal: 1, ..Counts::default() };
         let failed = Counts { failed_syncs: 1, fatal: 1, ..Counts::default() };
-        let draft = Counts { refused_writes: 1, ..Counts::default() };
+        let draft = Counts { rejected_writes: 1, ..Counts::default() };
         let expected = |counts, code: i32| explains(counts, ExitStatus::from_raw(code << 8));
         assert!(expected(full, 4) && expected(failed, 3) && expected(failed, 1));
         assert!(!expected(full, 3), "the data is damaged");

@@ -242,12 +242,12 @@ impl NodeDisk {
         let ended = self.faults.extract_if(.., |(begun, _)| *begun == disk_fault).last();
         let before = ended.map_or_default(|(_, counts)| counts);
         let now = self.disk.counts();
-        if now.refused > before.refused || now.failed_syncs > before.failed_syncs {
+        if now.rejected > before.rejected || now.failed_syncs > before.failed_syncs {
             self.syncs_at_last_error = now.syncs;
         }
         match disk_fault {
             DiskFault::Slow(_) => DiskCounts { slowed: now.slowed - before.slowed, ..DiskCounts::default() },
-            DiskFault::Full => DiskCounts { errors: now.refused - before.refused, ..DiskCounts::default() },
+            DiskFault::Full => DiskCounts { errors: now.rejected - before.rejected, ..DiskCounts::default() },
             DiskFault::FailedSync => DiskCounts {
                 errors: now.failed_syncs - before.failed_syncs,
                 lost: now.dropped - before.dropped,
@@ -290,14 +290,14 @@ impl NodeDisk {
     /// True if a write or a sync of the node's current process has failed.
     fn has_returned_errors(&self) -> bool {
         let now = self.disk.counts();
-        now.refused > self.at_start.refused || now.failed_syncs > self.at_start.failed_syncs
+        now.rejected > self.at_start.rejected || now.failed_syncs > self.at_start.failed_syncs
     }
 
     /// True if the disk has had a fault other than a power failure: a failed write or sync, a bit flip, or a
     /// lack of space.
     pub(super) fn is_damaged(&self) -> bool {
         let now = self.disk.counts();
-        now.refused > 0 || now.failed_syncs > 0 || self.explains_exit()
+        now.rejected > 0 || now.failed_syncs > 0 || self.explains_exit()
     }
 
     pub(super) fn had_flip(&self) -> bool {

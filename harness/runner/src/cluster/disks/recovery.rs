@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use nemesis::{FlippedBit, NodeId, Nodes, Refusal, Target as _};
+use nemesis::{FlippedBit, NodeId, Nodes, StartupError, Target as _};
 use nemesis_net::process::describe;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -79,15 +79,15 @@ impl Cluster {
     }
 
     /// Returns the given nodes that have a faulty disk and have exited, each with a line of its output.
-    pub(in crate::cluster) fn refused_starts(&mut self, nodes: &Nodes) -> Vec<Refusal> {
+    pub(in crate::cluster) fn failed_starts(&mut self, nodes: &Nodes) -> Vec<StartupError> {
         let ended = self.ended().into_iter().map(|(node, _)| node);
-        let refused = ended.filter(|node| nodes.contains(node) && self.mounted.get(*node).is_some());
-        refused.map(|node| Refusal { node, words: self.last_words(node).line }).collect()
+        let rejected = ended.filter(|node| nodes.contains(node) && self.mounted.get(*node).is_some());
+        rejected.map(|node| StartupError { node, words: self.last_words(node).line }).collect()
     }
 
     /// Returns the given nodes that exited after a disk error or with corrupt data.
-    pub(crate) fn exits_caused_by_disks(&mut self, nodes: &Nodes) -> Vec<Refusal> {
-        let mut exits = self.refused_starts(nodes);
+    pub(crate) fn exits_caused_by_disks(&mut self, nodes: &Nodes) -> Vec<StartupError> {
+        let mut exits = self.failed_starts(nodes);
         exits.retain(|exit| self.mounted.get(exit.node).is_some_and(NodeDisk::explains_exit));
         exits
     }
@@ -106,9 +106,10 @@ impl Cluster {
         &mut self,
         nodes: &Nodes,
     ) -> io::Result<BTreeMap<NodeId, FlippedBit>> {
-        let refused = self.refused_starts(nodes).into_iter().map(|refusal| refusal.node).collect();
+        let rejected =
+            self.failed_starts(nodes).into_iter().map(|startup_error| startup_error.node).collect();
         let read = self.flips_that_were_read(nodes);
-        self.repair(&refused)?;
+        self.repair(&rejected)?;
         Ok(read)
     }
 

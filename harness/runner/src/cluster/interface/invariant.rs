@@ -83,5 +83,5 @@ pub(crate) enum QueryError {
     Unavailable(String),
     /// The server rejected the query, for example because of a syntax error or a missing table.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
 }

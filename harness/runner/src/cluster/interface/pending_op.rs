@@ -38,7 +38,7 @@ pub(crate) enum Cause {
     /// The op conflicted with concurrent ops.
     Conflict,
     /// The system rejected the op because of the current data.
-    Refusal,
+    Rejection,
     /// The client's login session ended.
     Logout,
     /// A check in the client failed with this message.
@@ -136,8 +136,8 @@ impl PendingOp {
 
     /// Records `fail` because the application rejected the op, for example when a seat is already
     /// booked. The system is healthy.
-    pub(crate) fn refused(&mut self, why: String) {
-        self.cause = Some(Cause::Refusal);
+    pub(crate) fn rejected(&mut self, why: String) {
+        self.cause = Some(Cause::Rejection);
         self.failed(why);
     }
 

@@ -185,7 +185,7 @@ pub trait Probe: Send + Sync {
     fn serves(&self) -> BoxFuture<'_, bool>;
 
     /// Returns the reason that the node gives for not serving clients, if it gives one.
-    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+    fn rejection(&self) -> BoxFuture<'_, Option<String>> {
         ready(None).boxed()
     }
 }

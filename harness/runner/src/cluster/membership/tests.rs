@@ -121,7 +121,7 @@ impl Running {
         let _context = self.runtime.enter();
         let old_pid = self.pid_of_n2();
         let (removal, exits) = self.cluster.remove(N2).unwrap();
-        assert_eq!(removal.refused, None);
+        assert_eq!(removal.rejected, None);
         assert_eq!((Some(exits[0].pid), self.pid_of_n2()), (old_pid, None));
 
         let (joining, starts) = self.cluster.join(N2).unwrap();

@@ -160,8 +160,8 @@ pub(crate) trait Place: Send + Sync {
     }
 
     /// Explains why this node doesn't start or serve clients, and suggests a fix if one is known.
-    fn explain(&self, _node: NodeId, refusal: &str) -> String {
-        refusal.to_owned()
+    fn explain(&self, _node: NodeId, rejection: &str) -> String {
+        rejection.to_owned()
     }
 
     /// Records that this node now runs as the process `pid`.

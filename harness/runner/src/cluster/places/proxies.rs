@@ -77,8 +77,8 @@ impl Place for Proxies {
         self.supervisor.spawn(launch)
     }
 
-    fn explain(&self, _: NodeId, refusal: &str) -> String {
-        Port::explain(refusal)
+    fn explain(&self, _: NodeId, rejection: &str) -> String {
+        Port::explain(rejection)
     }
 
     fn announce(&self, node: NodeId, pid: u32) {

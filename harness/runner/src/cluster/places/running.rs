@@ -135,8 +135,10 @@ impl Place for Hosts {
         self.running.get(&node).map_or_else(|| node.to_string(), |(host, _)| host.to_string())
     }
 
-    fn explain(&self, node: NodeId, refusal: &str) -> String {
-        self.running.get(&node).map_or_else(|| Port::explain(refusal), |(_, remote)| remote.explain(refusal))
+    fn explain(&self, node: NodeId, rejection: &str) -> String {
+        self.running
+            .get(&node)
+            .map_or_else(|| Port::explain(rejection), |(_, remote)| remote.explain(rejection))
     }
 
     fn partition(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {

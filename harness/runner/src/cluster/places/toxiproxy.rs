@@ -52,7 +52,7 @@ pub(super) struct Toxiproxy {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Work {
     Hold,
-    Refuse,
+    Reject,
     Conditions,
 }
 
@@ -151,7 +151,7 @@ impl Toxiproxy {
         links: &BTreeSet<Link>,
         how: Sever,
     ) -> io::Result<()> {
-        let work = if how == Sever::Hold { Work::Hold } else { Work::Refuse };
+        let work = if how == Sever::Hold { Work::Hold } else { Work::Reject };
         self.begin(work, network, links)?;
         self.on_each(links, &async |client, proxy| match how {
             Sever::Cut => client.enable(proxy, false).await.map(drop),
@@ -173,8 +173,8 @@ impl Toxiproxy {
         network: &Network,
         links: &BTreeSet<Link>,
     ) -> io::Result<BTreeMap<Link, LinkCounts>> {
-        let (held, refused) =
-            (self.end(Work::Hold, network, links)?, self.end(Work::Refuse, network, links)?);
+        let (held, rejected) =
+            (self.end(Work::Hold, network, links)?, self.end(Work::Reject, network, links)?);
         self.on_each(links, &async |client, proxy| {
             let found = client.proxy(proxy).await?;
             let mut holds = false;
@@ -189,10 +189,10 @@ impl Toxiproxy {
             }
         });
         let counts = |link: &Link| {
-            let (held, refused) = (held.get(link).copied(), refused.get(link).copied());
-            let (held, refused) = (held.unwrap_or_default(), refused.unwrap_or_default());
+            let (held, rejected) = (held.get(link).copied(), rejected.get(link).copied());
+            let (held, rejected) = (held.unwrap_or_default(), rejected.unwrap_or_default());
             LinkCounts {
-                refused: refused.connections,
+                rejected: rejected.connections,
                 held: held.connections,
                 bytes: held.bytes,
                 ..LinkCounts::default()

@@ -197,9 +197,9 @@ impl Place for Traced {
 
     fn heal_partition(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
         let restore = |link: &Link| {
-            let [refused, held, bytes] =
+            let [rejected, held, bytes] =
                 Request::Restore { from: address(link.from), to: address(link.to) }.send()?;
-            Ok((*link, LinkCounts { refused, held, bytes, ..LinkCounts::default() }))
+            Ok((*link, LinkCounts { rejected, held, bytes, ..LinkCounts::default() }))
         };
         links.iter().map(restore).collect()
     }

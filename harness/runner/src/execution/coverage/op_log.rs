@@ -24,7 +24,7 @@ const BEFORE_STATUS: [&str; 5] = ["", "http", "status", "code", "error"];
 pub(crate) enum Answer {
     Success,
     /// The system rejected the op because of its data, for example because a seat is taken.
-    Refusal,
+    Rejection,
     /// The op definitely failed, for a reason other than an explicit rejection.
     Failure(Reason),
     /// The op may or may not have taken effect.
@@ -106,14 +106,14 @@ impl LoggedOp {
 /// plain failures. An error qualifies if, before the first fault, it alternates with successes of the same op
 /// at the same node.
 #[derive(Default)]
-pub(super) struct Refusals {
+pub(super) struct Rejections {
     /// The errors since the latest success, by op name, write flag and node.
     recent: HashMap<(usize, bool, NodeId), HashSet<Reason>>,
     alternations: HashMap<(usize, Reason), u32>,
     has_met_fault: bool,
 }
 
-impl Refusals {
+impl Rejections {
     fn observe(&mut self, op: &LoggedOp) {
         self.has_met_fault |= op.phase != Phase::Calm;
         if self.has_met_fault {
@@ -140,7 +140,7 @@ impl Refusals {
     /// True if the op succeeded, or was rejected because of its data.
     pub(super) fn is_served(&self, op: &LoggedOp) -> bool {
         match op.answer {
-            Answer::Success | Answer::Refusal => true,
+            Answer::Success | Answer::Rejection => true,
             Answer::Failure(reason) => {
                 self.alternations.get(&(op.name, reason)) >= Some(&ENOUGH_ALTERNATIONS)
             }
@@ -156,9 +156,9 @@ pub(crate) struct OpLog {
     /// The length of the prefix of `ops` in which similar ops have been merged.
     thinned: usize,
     names: Vec<Name>,
-    refusals: Refusals,
+    rejections: Rejections,
     /// Two records of when ops last worked. The first counts every plain failure as an error. The second
-    /// excludes those that `refusals` has identified as normal rejections.
+    /// excludes those that `rejections` has identified as normal rejections.
     services: [ServiceRecord; 2],
     outcomes: BTreeMap<NodeOp, Outcomes>,
 }
@@ -195,8 +195,8 @@ impl OpLog {
             response.clone_into(last);
         }
 
-        self.refusals.observe(&op);
-        let is_served = self.refusals.is_served(&op);
+        self.rejections.observe(&op);
+        let is_served = self.rejections.is_served(&op);
         let LoggedOp { node, name, is_write, is_read, .. } = op;
         let outcomes = self.outcomes.entry(NodeOp { node, name, is_write, is_read }).or_default();
         outcomes.observe(&op, is_served, response, original_error);
@@ -209,18 +209,18 @@ impl OpLog {
 
     /// Records that a fault has ended.
     pub(crate) fn note_heal(&mut self) {
-        self.refusals.has_met_fault = true;
+        self.rejections.has_met_fault = true;
         self.services.iter_mut().for_each(ServiceRecord::note_heal);
     }
 
-    pub(super) fn refusals(&self) -> &Refusals {
-        &self.refusals
+    pub(super) fn rejections(&self) -> &Rejections {
+        &self.rejections
     }
 
-    /// Returns the record of when ops last worked. With `has_plain_refusals`, failures that [`Refusals`] has
-    /// identified as normal rejections don't count as errors.
-    pub(super) fn service(&self, has_plain_refusals: bool) -> &ServiceRecord {
-        &self.services[usize::from(has_plain_refusals)]
+    /// Returns the record of when ops last worked. With `has_plain_rejections`, failures that [`Rejections`]
+    /// has identified as normal rejections don't count as errors.
+    pub(super) fn service(&self, has_plain_rejections: bool) -> &ServiceRecord {
+        &self.services[usize::from(has_plain_rejections)]
     }
 
     /// Returns the outcomes of each kind of op at each node.

@@ -36,7 +36,7 @@ pub(crate) struct Requirement<'a> {
     /// True if a node's errors may come from another role, such as an application's database.
     pub(crate) relays_errors: bool,
     /// Whether clients may report a rejection as a plain failure, as client programs do.
-    pub(crate) has_plain_refusals: bool,
+    pub(crate) has_plain_rejections: bool,
     /// True if clients replay a fixed list of ops, so that they can't try anything again.
     pub(crate) is_scripted: bool,
     /// True if the ops come from the system file.
@@ -162,7 +162,7 @@ impl Requirement<'_> {
     /// Returns the groups of ops that haven't been shown to work yet, most general first. Ops that never
     /// worked at any node are reported elsewhere.
     pub(crate) fn gaps(&self, log: &OpLog) -> Vec<Gap> {
-        let record = log.service(self.has_plain_refusals);
+        let record = log.service(self.has_plain_rejections);
         let mut gaps = Vec::new();
         let mut of_nodes = self.unserved_nodes(log);
         for (&group, service) in record.groups.iter().filter(|(group, _)| self.is_required(**group, record)) {
@@ -182,7 +182,7 @@ impl Requirement<'_> {
             match service.before_faults {
                 Baseline::NotServed => false,
                 // Infer a replica only for built-in clients. Other errors can mean anything.
-                Baseline::ReadOnly => self.is_application || self.has_plain_refusals,
+                Baseline::ReadOnly => self.is_application || self.has_plain_rejections,
                 // A slow node may lose every race later, and a fixed list of ops can't let it run alone.
                 Baseline::OnlyLate => !self.is_scripted,
                 Baseline::Served => true,
@@ -267,10 +267,10 @@ impl Requirement<'_> {
 
     fn last_error(&self, service: &Service, cause: Cause, log: &OpLog) -> String {
         let Some(failed) = service.last_failed else { return String::new() };
-        if failed.answer == Answer::Refusal {
+        if failed.answer == Answer::Rejection {
             return format!("{:.200}", log.last_rejection(failed.name));
         }
-        let may_be_rejection = self.has_plain_refusals
+        let may_be_rejection = self.has_plain_rejections
             && matches!(failed.answer, Answer::Failure(_))
             && cause != Cause::Rejections;
         let hint =

@@ -49,11 +49,11 @@ pub(crate) fn symptom(
 ) -> Option<String> {
     // Collect the baseline and the ops during the fault. Include an in-flight op only if it is already slow.
     let (before, since) = log.split_at(began);
-    let refusals = log.refusals();
+    let rejections = log.rejections();
     let sample = |op: &LoggedOp| Sample {
         node: op.node,
         latency: op.latency(),
-        is_error: !refusals.is_served(op),
+        is_error: !rejections.is_served(op),
         count: op.count as usize,
     };
     let calm = before

@@ -10,7 +10,7 @@ use workload::application::OpSpec;
 use workload::registry::{self, Choice, Definition, Visitor};
 use workload::{ClientSlots, Turn, Workload};
 
-use super::op_log::Answer::{Refusal, Success, Unknown};
+use super::op_log::Answer::{Rejection, Success, Unknown};
 use super::op_log::{LoggedOp, Reason};
 use super::service::{Cause, Gap, Requirement};
 use super::symptoms::symptom;
@@ -105,14 +105,14 @@ impl Recording {
         self
     }
 
-    fn gaps(&self, nodes: u16, has_plain_refusals: bool, is_application: bool) -> Vec<Gap> {
+    fn gaps(&self, nodes: u16, has_plain_rejections: bool, is_application: bool) -> Vec<Gap> {
         let requirement = Requirement {
             healed: self.healed,
             closing: self.now,
             nodes: &cluster(nodes),
             standbys: &self.standbys,
             relays_errors: is_application,
-            has_plain_refusals,
+            has_plain_rejections,
             is_scripted: self.is_scripted,
             is_application,
             login: None,
@@ -121,8 +121,8 @@ impl Recording {
     }
 
     /// Returns the reason why the verdict would be *unknown* if the run ended now, if there is one.
-    fn doubt(&self, nodes: u16, has_plain_refusals: bool) -> Option<String> {
-        let gap = self.gaps(nodes, has_plain_refusals, false).into_iter().find(|gap| gap.is_decisive)?;
+    fn doubt(&self, nodes: u16, has_plain_rejections: bool) -> Option<String> {
+        let gap = self.gaps(nodes, has_plain_rejections, false).into_iter().find(|gap| gap.is_decisive)?;
         Some(gap.sentence(Duration::from_secs(30), "--start-timeout"))
     }
 
@@ -215,12 +215,12 @@ fn write_must_succeed_after_the_last_fault() {
 
 #[test]
 fn op_that_is_rejected_only_since_a_fault_must_succeed_again() {
-    for usual in [&[Success][..], &[Success, Refusal], &[Refusal, Success, Refusal, Refusal]] {
+    for usual in [&[Success][..], &[Success, Rejection], &[Rejection, Success, Rejection, Rejection]] {
         for later_faults in 0..3 {
             let mut run = Recording::default();
-            run.writes(30, usual).inject().heal().writes(30, usual).inject().heal().writes(50, &[Refusal]);
+            run.writes(30, usual).inject().heal().writes(30, usual).inject().heal().writes(50, &[Rejection]);
             for _ in 0..later_faults {
-                run.inject().writes(50, &[Refusal]).heal().writes(50, &[Refusal]);
+                run.inject().writes(50, &[Rejection]).heal().writes(50, &[Rejection]);
             }
             let doubt = run.doubt(1, false).unwrap();
             assert!(
@@ -234,14 +234,18 @@ fn op_that_is_rejected_only_since_a_fault_must_succeed_again() {
 
 #[test]
 fn op_whose_data_ran_out_may_stay_rejected() {
-    let doubt = |run: &mut Recording| run.heal().writes(50, &[Refusal]).doubt(1, false);
+    let doubt = |run: &mut Recording| run.heal().writes(50, &[Rejection]).doubt(1, false);
     let new = Recording::default;
-    assert_eq!(doubt(new().writes(50, &[Success]).writes(2, &[Refusal]).inject()), None, "the stock ran out");
-    assert_eq!(doubt(new().writes(50, &[Refusal]).inject()), None, "it never succeeded");
+    assert_eq!(
+        doubt(new().writes(50, &[Success]).writes(2, &[Rejection]).inject()),
+        None,
+        "the stock ran out"
+    );
+    assert_eq!(doubt(new().writes(50, &[Rejection]).inject()), None, "it never succeeded");
 
     // Successes become rare as free seats run out, and the last seat is sold during the fault.
-    let rarely = [[Refusal; 9].as_slice(), &[Success]].concat();
-    assert_eq!(doubt(new().writes(20, &[Success, Refusal]).inject().writes(3, &rarely)), None);
+    let rarely = [[Rejection; 9].as_slice(), &[Success]].concat();
+    assert_eq!(doubt(new().writes(20, &[Success, Rejection]).inject().writes(3, &rarely)), None);
 }
 
 #[test]
@@ -275,9 +279,9 @@ fn node_must_serve_again_only_if_all_nodes_did() {
 fn node_that_rejects_all_writes_after_a_fault_is_a_doubt_despite_contention() {
     let mut run = Recording::default();
     run.writes(1, &[Success]).op(2, &write(), Success);
-    run.inject().heal().writes(1, &[Refusal, Success]);
+    run.inject().heal().writes(1, &[Rejection, Success]);
     for _ in 0..5 {
-        run.op(2, &write(), Refusal);
+        run.op(2, &write(), Rejection);
     }
     assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 5"));
     assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
@@ -296,18 +300,21 @@ fn node_gets_a_head_start_only_if_rejections_cause_its_gap() {
         let [gap] = gaps.as_slice() else { panic!("there are {} gaps", gaps.len()) };
         (gap.is_decisive, gap.starved_node)
     };
-    assert_eq!(outcome(&[Refusal, Refusal, Unknown]), (true, Some(NodeId(2))));
-    assert_eq!(outcome(&[Refusal, Unknown, Unknown]), (true, Some(NodeId(2))));
-    assert_eq!(outcome(&[Refusal, Refusal, Refusal, Unknown, Unknown, Unknown]), (true, None));
+    assert_eq!(outcome(&[Rejection, Rejection, Unknown]), (true, Some(NodeId(2))));
+    assert_eq!(outcome(&[Rejection, Unknown, Unknown]), (true, Some(NodeId(2))));
+    assert_eq!(outcome(&[Rejection, Rejection, Rejection, Unknown, Unknown, Unknown]), (true, None));
 }
 
 #[test]
 fn long_streak_of_rejections_at_one_node_is_a_doubt_without_faults() {
     let mut run = Recording::default();
     run.op(2, &write(), Success);
-    assert!(run.competing_writes(&[Refusal; 99]).gaps(2, false, false).is_empty(), "a lock may be contended");
+    assert!(
+        run.competing_writes(&[Rejection; 99]).gaps(2, false, false).is_empty(),
+        "a lock may be contended"
+    );
 
-    run.competing_writes(&[Refusal]);
+    run.competing_writes(&[Rejection]);
     assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 100"));
     assert_eq!(run.gaps(2, false, false)[0].cause, Cause::RejectionsAtNode);
     assert!(run.gaps(2, false, true).is_empty(), "an application's test data may have run out");
@@ -318,10 +325,10 @@ fn node_must_accept_a_write_whatever_it_does_instead() {
     let behaviours = [
         &[failure("500")][..],
         &[Unknown],
-        &[Refusal],
+        &[Rejection],
         &[conflict()],
-        &[Refusal, failure("500")],
-        &[Refusal, conflict()],
+        &[Rejection, failure("500")],
+        &[Rejection, conflict()],
     ];
     let cases = itertools::iproduct!(behaviours, [false, true], [false, true], [false, true], [false, true]);
     for (answers, is_program, is_application, is_scripted, has_fault) in cases {
@@ -341,7 +348,7 @@ fn node_must_accept_a_write_whatever_it_does_instead() {
 
 #[test]
 fn node_that_never_served_is_asked_again_before_it_counts() {
-    for answer in [Refusal, conflict(), Unknown] {
+    for answer in [Rejection, conflict(), Unknown] {
         let mut run = Recording::default();
         run.inject().competing_writes(&[answer; 5]).heal().competing_writes(&[answer]);
         assert_eq!(run.gaps(2, true, false)[0].starved_node, Some(NodeId(2)));
@@ -371,7 +378,7 @@ fn node_must_serve_reads_and_each_op_that_works_elsewhere() {
 
 #[test]
 fn declared_standby_need_not_serve() {
-    for answer in [Refusal, conflict(), failure("500")] {
+    for answer in [Rejection, conflict(), failure("500")] {
         let mut run = Recording { standbys: [NodeId(2)].into(), ..Recording::default() };
         assert!(run.competing_writes(&[answer; 200]).gaps(2, true, false).is_empty());
     }
@@ -381,9 +388,9 @@ fn declared_standby_need_not_serve() {
 fn node_that_says_it_is_a_replica_need_not_serve() {
     // A replica may reject a `cas`, and PostgreSQL reports a conflict if replication cancels a query.
     let mut run = Recording::default();
-    run.competing_writes(&[Refusal]).inject().heal();
-    run.competing_writes(&[replica(), Refusal, conflict()].repeat(200));
-    run.inject().competing_writes(&[Unknown]).heal().competing_writes(&[Refusal]);
+    run.competing_writes(&[Rejection]).inject().heal();
+    run.competing_writes(&[replica(), Rejection, conflict()].repeat(200));
+    run.inject().competing_writes(&[Unknown]).heal().competing_writes(&[Rejection]);
     assert!(run.gaps(2, false, false).is_empty());
 }
 
@@ -406,7 +413,7 @@ fn node_may_lose_the_few_races_before_the_data_runs_out() {
         let mut run = Recording::default();
         run.writes(seats, &[Success]);
         for _ in 0..20 {
-            run.writes(1, &[Refusal]).op(2, &write(), Refusal);
+            run.writes(1, &[Rejection]).op(2, &write(), Rejection);
         }
         !run.gaps(2, false, true).is_empty()
     };
@@ -417,13 +424,13 @@ fn node_may_lose_the_few_races_before_the_data_runs_out() {
 fn errors_do_not_exempt_a_node_that_has_accepted_a_write() {
     let mut run = Recording::default();
     run.competing_writes(&[Success]);
-    run.competing_writes(&[Refusal, failure("busy")].repeat(3)).competing_writes(&[Refusal; 200]);
+    run.competing_writes(&[Rejection, failure("busy")].repeat(3)).competing_writes(&[Rejection; 200]);
     assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded"));
 }
 
 #[test]
 fn primary_may_become_a_read_only_replica() {
-    let at_replica = [replica(), Refusal].repeat(5);
+    let at_replica = [replica(), Rejection].repeat(5);
     let mut run = Recording::default();
     run.competing_writes(&at_replica).inject().heal();
     run.writes(1, &at_replica).op(2, &write(), Success);
@@ -435,7 +442,7 @@ fn late_success_clears_its_node_but_not_the_whole_system() {
     for is_slow in [true, false] {
         let mut run = Recording { is_slow, ..Recording::default() };
         run.competing_writes(&[Success]).inject().heal();
-        run.competing_writes(&[Refusal, conflict(), Unknown].repeat(5));
+        run.competing_writes(&[Rejection, conflict(), Unknown].repeat(5));
         assert_eq!(run.doubt(2, false).is_none(), is_slow);
 
         run.inject().heal().writes(3, &[Unknown]);
@@ -447,7 +454,7 @@ fn late_success_clears_its_node_but_not_the_whole_system() {
 fn node_that_grants_every_lock_late_is_a_doubt() {
     for (is_program, is_scripted) in itertools::iproduct!([false, true], [false, true]) {
         let mut run = Recording { is_slow: true, is_scripted, ..Recording::default() };
-        run.competing_writes(&[Unknown, Refusal].repeat(5));
+        run.competing_writes(&[Unknown, Rejection].repeat(5));
         let doubt = run.doubt(2, is_program).unwrap();
         assert!(doubt.contains("n2 granted every lock so late that it may have expired"), "{doubt}");
         assert_eq!(run.competing_writes(&[Success]).doubt(2, is_program), None);
@@ -475,7 +482,7 @@ fn node_with_only_late_successes_after_a_fault_is_a_doubt() {
 #[test]
 fn client_program_that_loses_every_race_after_a_fault_gets_a_head_start() {
     let mut run = Recording::default();
-    run.competing_writes(&[Success]).inject().heal().competing_writes(&[Refusal; 10]);
+    run.competing_writes(&[Success]).inject().heal().competing_writes(&[Rejection; 10]);
     assert_eq!(run.gaps(2, true, false)[0].starved_node, Some(NodeId(2)));
 }
 
@@ -492,7 +499,7 @@ fn node_that_starts_losing_every_conflict_gets_a_head_start() {
 #[test]
 fn short_script_may_have_only_rejected_writes_at_a_node() {
     let mut run = Recording { is_scripted: true, ..Recording::default() };
-    assert!(run.competing_writes(&[Refusal; 3]).gaps(2, false, false).is_empty());
+    assert!(run.competing_writes(&[Rejection; 3]).gaps(2, false, false).is_empty());
 }
 
 #[test]
@@ -504,7 +511,7 @@ fn node_that_never_served_is_named() {
         run.op(4, &write(), Success);
         run.op(4, &("login".to_owned(), false), Success);
         run.op(4, &("ping".to_owned(), false), Success);
-        run.op(4, &("list".to_owned(), false), Refusal);
+        run.op(4, &("list".to_owned(), false), Rejection);
         run.op(5, &("login".to_owned(), false), failure("403"));
         // Failed logins don't count as failed reads, so n6 must not be reported.
         run.op(6, &("login".to_owned(), false), failure("503"));

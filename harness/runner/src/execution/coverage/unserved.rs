@@ -87,7 +87,7 @@ impl Outcomes {
 
         // A replica has other errors too during a fault, and may reject a `cas` or abort a query at any time.
         let is_calm = op.phase == Phase::Calm;
-        if op.answer != Answer::Refusal && !op.is_conflict {
+        if op.answer != Answer::Rejection && !op.is_conflict {
             self.is_replica = names_replica(original_error) || (self.is_replica && !is_calm);
         }
         if is_calm {
@@ -169,7 +169,7 @@ impl Requirement<'_> {
             return None;
         }
         // If the node can't get another chance, it may just have lost its few races.
-        let groups = &log.service(self.has_plain_refusals).groups;
+        let groups = &log.service(self.has_plain_rejections).groups;
         let has_run_out = |name| groups.get(&Group::Name(name)).is_some_and(|service| service.is_exhausted);
         let is_out_of_data = self.is_application && failed.iter().all(|(op, _)| has_run_out(op.name));
         let may_be_unlucky = lost_races > 0 && successes.values().all(|count| *count < MANY_SUCCESSES);

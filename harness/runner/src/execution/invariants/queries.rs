@@ -159,7 +159,7 @@ impl Watched {
                 Err(QueryError::Unavailable(_)) => continue,
                 // A rejected query makes the invariant undecided, because the offending rows may be what
                 // caused the error.
-                Err(QueryError::Refused(why)) => {
+                Err(QueryError::Rejected(why)) => {
                     self.doubt.get_or_init(|| format!("during the run, its query failed at {node}: {why}"));
                     continue;
                 }

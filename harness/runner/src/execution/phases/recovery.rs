@@ -103,10 +103,10 @@ impl Run {
         let Some(first) = missing.first() else { return };
         self.ending.explanations.extend(cluster.unfinished_recoveries(missing));
         let nodes = missing.iter().join(" ");
-        let refusal = cluster.probes().of(*first).refusal().await;
-        let refusal = refusal.map(|why| self.plan.layout.secrets.concealed(&why));
-        let refusal = refusal.or_else(|| cluster.health_error(*first));
-        let why = refusal.map_or_else(String::new, |why| format!(" ({first}: {why:.300})"));
+        let rejection = cluster.probes().of(*first).rejection().await;
+        let rejection = rejection.map(|why| self.plan.layout.secrets.concealed(&why));
+        let rejection = rejection.or_else(|| cluster.health_error(*first));
+        let why = rejection.map_or_else(String::new, |why| format!(" ({first}: {why:.300})"));
 
         // Suggest a longer timeout only if one of the nodes is still running.
         let has_waited = missing.iter().any(|node| !cluster.has_ended(*node).unwrap_or(true));
@@ -154,7 +154,7 @@ impl Run {
             // Clients that follow the leader can't return to a former leader, which is now a replica.
             standbys: if layout.follows_leader { &layout.clients } else { &layout.standbys },
             relays_errors: !layout.ops.is_empty() && layout.roles.as_slice().len() > 1,
-            has_plain_refusals: self.plan.system.protocol().spec().starts_programs,
+            has_plain_rejections: self.plan.system.protocol().spec().starts_programs,
             is_scripted: self.plan.load.script.is_some(),
             is_application: !layout.ops.is_empty(),
             login: login.as_deref(),

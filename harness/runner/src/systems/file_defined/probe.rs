@@ -49,8 +49,8 @@ impl Probe for FileProbe {
         }
     }
 
-    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
-        self.protocol.refusal()
+    fn rejection(&self) -> BoxFuture<'_, Option<String>> {
+        self.protocol.rejection()
     }
 }
 

@@ -26,7 +26,7 @@ fn vote_survives_any_bit_flip() {
         file.seed = seed;
         let run = file.run(RunOptions::none()).unwrap().result;
         assert!(!run.outcome.is_failure(), "seed {seed}: {}", run.outcome);
-        noticed += u64::from(run.coverage.refusals > 0);
+        noticed += u64::from(run.coverage.startup_errors > 0);
     }
     assert!(noticed > 20, "damage was found in {noticed} runs only");
 }

@@ -53,7 +53,7 @@ fn node_with_damaged_disk_returns_as_new_member() {
         let calm = |settings: &mut Settings| settings.operator_interval = Some(Span::seconds(1_000));
         let run = run(&plan, *seed, calm);
         assert!(!run.outcome.is_failure(), "seed {seed}: {}", run.outcome);
-        if run.coverage.refusals == 0 {
+        if run.coverage.startup_errors == 0 {
             return false;
         }
         assert!(run.coverage.removed > 0 && run.coverage.added > 0, "seed {seed}: {:?}", run.coverage);

@@ -37,7 +37,7 @@ fn slow_catch_up_before_any_commit_is_not_a_failure() {
     let mut waited = 0;
     for run in runs {
         assert!(!run.outcome.is_failure(), "{}", run.outcome);
-        waited += u32::from(run.coverage.refusals > 0 && run.lasted > 85_000_000_000);
+        waited += u32::from(run.coverage.startup_errors > 0 && run.lasted > 85_000_000_000);
     }
     assert!(waited > 0, "n2 started every time, so the case did not occur");
 }

@@ -116,7 +116,7 @@ fn is_registered(process: &CacheProcess, map: &Map) -> bool {
 /// True if the node has a registered process that isn't about to halt or be removed.
 fn is_safe(node: &Node<Cluster>, map: &Map) -> bool {
     // After a disk request fails, the process is about to halt.
-    let will_halt = node.has_disk_fault || node.disk.refused() > node.refused_at_start;
+    let will_halt = node.has_disk_fault || node.disk.rejected() > node.rejected_at_start;
     // A node that is being removed may drop its shard copies at any time.
     let leaves = node.is_leaving || map.leaving.contains(&node.id);
     !will_halt && !leaves && process(node).is_some_and(|process| is_registered(process, map))

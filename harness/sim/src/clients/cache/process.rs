@@ -13,7 +13,7 @@ use cache::events::Classes;
 use cache::map::{Incarnation, Machine, Map, Shard};
 use cache::placement::Strategy;
 use cache::policy::Policy;
-use cache::replication::{self, Hello, Outcome, Progress, Refused, Wait};
+use cache::replication::{self, Hello, MessageError, Outcome, Progress, Wait};
 use cache::timers::Timers;
 use cache::{Command, Millis};
 use litemap::LiteMap;
@@ -110,8 +110,8 @@ impl CacheProcess {
                 let is_over = self.node.map().incarnation(from) != Some(incarnation)
                     || match self.node.receive_frame(from, incarnation, message) {
                         Ok(()) => false,
-                        Err(Refused::Missing(_)) => true,
-                        Err(Refused::Fault(fault)) => return Err(fault.to_string()),
+                        Err(MessageError::Missing(_)) => true,
+                        Err(MessageError::Fault(fault)) => return Err(fault.to_string()),
                     };
                 if is_over {
                     close.extend(self.incoming.close(from).map(|connection| (from, connection)));
@@ -354,8 +354,8 @@ impl CacheProcess {
             };
             match Command::parse(&words, now.1) {
                 Ok(command) => self.accept(call, command, now, out),
-                Err(refused) => {
-                    let answer = format!("-{refused}\r\n").into();
+                Err(rejected) => {
+                    let answer = format!("-{rejected}\r\n").into();
                     out.reply.push((call, replica::Outcome::Done(Reply::Answer(answer))));
                 }
             }

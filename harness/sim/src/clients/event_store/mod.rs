@@ -18,8 +18,8 @@ use checker::events::{ALL, Expected, Op, Ret, Seen};
 use events::cursor::{Begin, Source};
 use events::filter::Field;
 use events::{
-    Append, Archive, Bug, Command, Cursor, Event, EventId, Filter, Limits, NewEvent, Refusal, Reply, Store,
-    View, Write,
+    Append, Archive, Bug, Command, Cursor, Event, EventId, Filter, Limits, NewEvent, Reply, Store,
+    StoreError, View, Write,
 };
 use history::{Key, Line, Outcome};
 use raft::Bugs;
@@ -275,14 +275,14 @@ impl Simulated for Events {
             (Op::Append { expected, events }, Open::Checking, Reply::View(view)) => {
                 return match appended(key, *expected, events).checked_before_log(&view) {
                     Ok(append) => Ok(Next::Again(to_log(append), Open::Asked)),
-                    Err(refusal) => refused(&refusal),
+                    Err(rejection) => rejected(&rejection),
                 };
             }
             (Op::Delete { .. }, _, Reply::Done { position, .. }) => Ok(Ret::Changed { position }),
-            (Op::Delete { .. } | Op::SetMetadata { .. }, _, Reply::Refused(refusal)) => {
-                return match refusal {
-                    Refusal::Unexpected { last, .. } => Ok(Next::Over(Outcome::Ok(Ret::Refused { last }))),
-                    other => refused(&other),
+            (Op::Delete { .. } | Op::SetMetadata { .. }, _, Reply::Refused(rejection)) => {
+                return match rejection {
+                    StoreError::Unexpected { last, .. } => Ok(Next::Over(Outcome::Ok(Ret::Refused { last }))),
+                    other => rejected(&other),
                 };
             }
             (
@@ -293,7 +293,7 @@ impl Simulated for Events {
                 [Some(revision)] => Ok(Ret::Appended { revision, position }),
                 _ => return Err(InvalidResponse(format!("an append returned the revisions {revisions:?}"))),
             },
-            (Op::Append { .. }, Open::Asked, Reply::Refused(refusal)) => return refused(&refusal),
+            (Op::Append { .. }, Open::Asked, Reply::Refused(rejection)) => return rejected(&rejection),
             (Op::Append { expected, events }, Open::Looking { last, since }, Reply::View(view)) => {
                 let append = appended(key, *expected, events);
                 view.done_before(&archive, &append.writes[0], since).map_err(ReadError::from).map(|done| {
@@ -326,12 +326,12 @@ impl Simulated for Events {
 
 /// Handles a rejected write. After a revision mismatch, a read checks whether the append had already been
 /// applied.
-fn refused(refusal: &Refusal) -> Result<Next<Events>, InvalidResponse> {
-    match refusal {
-        Refusal::Unexpected { last, since, .. } => {
+fn rejected(rejection: &StoreError) -> Result<Next<Events>, InvalidResponse> {
+    match rejection {
+        StoreError::Unexpected { last, since, .. } => {
             Ok(Next::Again(Call::Read(()), Open::Looking { last: *last, since: *since }))
         }
-        Refusal::Deleted(_) => Ok(Next::Over(Outcome::Ok(Ret::Gone))),
-        Refusal::Malformed(_) => Err(InvalidResponse(refusal.to_string())),
+        StoreError::Deleted(_) => Ok(Next::Over(Outcome::Ok(Ret::Gone))),
+        StoreError::Malformed(_) => Err(InvalidResponse(rejection.to_string())),
     }
 }

@@ -123,9 +123,9 @@ fn condition(Condition { key, expected }: Condition) -> kv::Condition {
 fn reply(reply: kv::Reply) -> Result<Reply, InvalidResponse> {
     let answer = match reply.result {
         Ok(said) => answer(said)?,
-        Err(kv::Refusal::LeaseNotFound) => Answer::NoLease,
-        Err(kv::Refusal::Compacted) => Answer::Compacted,
-        Err(refusal) => return Err(InvalidResponse(format!("a valid request was rejected: {refusal}"))),
+        Err(kv::KvError::LeaseNotFound) => Answer::NoLease,
+        Err(kv::KvError::Compacted) => Answer::Compacted,
+        Err(rejection) => return Err(InvalidResponse(format!("a valid request was rejected: {rejection}"))),
     };
     Ok(Reply { revision: Revision(reply.revision.0), answer })
 }

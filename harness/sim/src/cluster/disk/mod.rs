@@ -219,8 +219,8 @@ impl SimDisk {
     }
 
     /// Returns the number of disk calls that failed, not counting failures caused by a power cut.
-    pub fn refused(&self) -> u64 {
-        self.state().refused
+    pub fn rejected(&self) -> u64 {
+        self.state().rejected
     }
 
     /// Returns the number of syncs that a slow disk delayed, plus the number of changes that a stuck disk

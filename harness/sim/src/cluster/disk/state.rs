@@ -37,7 +37,7 @@ pub(super) struct State {
     pub(super) calls: u64,
     pub(super) cut_after: Option<u64>,
     pub(super) is_cut: bool,
-    pub(super) refused: u64,
+    pub(super) rejected: u64,
     /// The number of changes that a slow or stuck disk has delayed.
     pub(super) slowed: u64,
     /// The last flipped bit, unless newer data has overwritten or hidden it.
@@ -108,7 +108,7 @@ impl State {
             calls: 0,
             cut_after: None,
             is_cut: false,
-            refused: 0,
+            rejected: 0,
             slowed: 0,
             flip: None,
             flipped_bits: Vec::new(),
@@ -130,7 +130,7 @@ impl State {
             return Ok(file);
         }
         if self.faults.fails(Failing::Folder) {
-            self.refused += 1;
+            self.rejected += 1;
             return Err(FOLDER.into());
         }
         self.last_file += 1;
@@ -214,7 +214,7 @@ impl State {
         self.note(&change);
         let result = self.execute(change);
         if result.is_err() {
-            self.refused += 1;
+            self.rejected += 1;
         }
         result.is_ok().hash(&mut self.digest);
         result

@@ -169,7 +169,7 @@ impl Tracer {
         }
         // If nothing is listening, fail a blocking `connect` without touching the underlying Unix socket.
         // That socket can only be connected once, and the program may want to retry.
-        if !never_waits && self.hosts().network.would_refuse(id, address)? {
+        if !never_waits && self.hosts().network.would_reject(id, address)? {
             return Err(Errno::ECONNREFUSED);
         }
 

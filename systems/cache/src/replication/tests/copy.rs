@@ -117,7 +117,7 @@ fn writes_wait_when_they_outrun_a_copy() {
 
     let write = format!("SET hot {}", "v".repeat(1 << 20));
     (0..32).for_each(|_| _ = cluster.ask(1, &write));
-    assert_eq!(cluster.nodes[&1].admit(0, true), Err(Refusal::Later));
+    assert_eq!(cluster.nodes[&1].admit(0, true), Err(AdmissionError::Later));
     assert_eq!(cluster.nodes[&1].admit(0, false), Ok(()));
     cluster.settle();
     assert_eq!(cluster.answer(1, &write), "+OK\r\n");

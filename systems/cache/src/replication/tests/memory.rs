@@ -51,8 +51,8 @@ fn replica_above_its_limit_makes_the_primary_evict() {
 fn writes_are_rejected_when_nothing_may_be_evicted() {
     let mut cluster = TestCluster::new();
     cluster.limit([1 << 30, 1 << 30, 50_000], Policy::NoEviction);
-    let refused = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
-    assert_eq!(cluster.fill(2_000), refused);
+    let rejected = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
+    assert_eq!(cluster.fill(2_000), rejected);
     assert_eq!(cluster.answer(1, "GET key0").len(), 108);
     assert_eq!(cluster.answer(1, "FLUSHALL"), "+OK\r\n");
     (0..2).for_each(|_| cluster.tick());

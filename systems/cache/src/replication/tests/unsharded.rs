@@ -13,7 +13,7 @@ impl TestCluster {
     }
 
     /// Executes a command in a database, without ending the pass.
-    fn call(&mut self, node: u16, database: usize, command: &str) -> Result<String, Refusal> {
+    fn call(&mut self, node: u16, database: usize, command: &str) -> Result<String, AdmissionError> {
         let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
         let node = self.nodes.get_mut(&node).unwrap();
         let mut reply = Vec::new();
@@ -57,7 +57,7 @@ impl TestCluster {
 #[test]
 fn replica_rejects_every_command_that_uses_data() {
     let mut cluster = TestCluster::unsharded();
-    let read_only = Err(Refusal::Error("READONLY This node is not the primary".to_owned()));
+    let read_only = Err(AdmissionError::Error("READONLY This node is not the primary".to_owned()));
     for command in
         ["MGET a b", "DBSIZE", "KEYS *", "SCAN 0", "RANDOMKEY", "FLUSHDB", "FLUSHALL", "SWAPDB 0 1"]
     {
@@ -68,7 +68,7 @@ fn replica_rejects_every_command_that_uses_data() {
 
     cluster.first_node().stall(|_| true);
     assert!(
-        matches!(cluster.call(1, 0, "GET a"), Err(Refusal::Error(error)) if error.starts_with("MASTERDOWN"))
+        matches!(cluster.call(1, 0, "GET a"), Err(AdmissionError::Error(error)) if error.starts_with("MASTERDOWN"))
     );
 }
 
@@ -213,7 +213,7 @@ fn long_eviction_continues_and_throttles_writes_that_outpace_it() {
     cluster.set_keys(1, 25_000..40_000, "");
     let primary = cluster.first_node();
     primary.evict(Millis(0));
-    assert_eq!((primary.keys(), primary.admit(0, true)), (20_000, Err(Refusal::Later)));
+    assert_eq!((primary.keys(), primary.admit(0, true)), (20_000, Err(AdmissionError::Later)));
     assert_eq!(primary.admit(0, false), Ok(()));
     primary.evict(Millis(0));
     assert_eq!(primary.admit(0, true), Ok(()));

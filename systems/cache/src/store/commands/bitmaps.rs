@@ -3,14 +3,14 @@
 use std::ops::Range;
 
 use super::{Call, Done};
-use crate::command::{Expires, Refused, number};
+use crate::command::{CommandError, Expires, number};
 use crate::events::Classes;
 
 /// Parses the optional `BIT` or `BYTE` argument of a range. Returns the number of bits per position: 1 or 8.
-fn unit(word: Option<&&[u8]>) -> Result<usize, Refused> {
+fn unit(word: Option<&&[u8]>) -> Result<usize, CommandError> {
     match word {
         Some(word) if word.eq_ignore_ascii_case(b"bit") => Ok(1),
-        Some(word) if !word.eq_ignore_ascii_case(b"byte") => Err(Refused::Syntax),
+        Some(word) if !word.eq_ignore_ascii_case(b"byte") => Err(CommandError::Syntax),
         _ => Ok(8),
     }
 }
@@ -41,7 +41,7 @@ pub(crate) fn bitcount(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
             (first, last) if last < first && first < 0 => 0..0,
             (first, last) => bit_range(first, last, unit(rest.first())?, string),
         },
-        _ => return Err(Refused::Syntax),
+        _ => return Err(CommandError::Syntax),
     };
     if bits.is_empty() {
         return call.integer(0);
@@ -62,13 +62,13 @@ pub(crate) fn bitpos(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let inverted = match number(arguments[1])? {
         0 => u8::MAX,
         1 => 0,
-        _ => return Err(Refused::Other("ERR The bit argument must be 1 or 0.")),
+        _ => return Err(CommandError::Other("ERR The bit argument must be 1 or 0.")),
     };
     let Some(string) = call.string(Call::read, arguments[0])?.0 else {
         return call.integer(if inverted == 0 { -1 } else { 0 });
     };
     if arguments.len() > 5 {
-        return Err(Refused::Syntax);
+        return Err(CommandError::Syntax);
     }
     let first = arguments.get(2).map_or(Ok(0), |first| number(first))?;
     let unit = unit(arguments.get(4))?;
@@ -96,10 +96,10 @@ pub(crate) fn bitop(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let operation = arguments[0].to_ascii_lowercase();
     match &*operation {
         b"not" if sources.len() > 1 => {
-            return Err(Refused::Other("ERR BITOP NOT must be called with a single source key."));
+            return Err(CommandError::Other("ERR BITOP NOT must be called with a single source key."));
         }
         b"and" | b"or" | b"xor" | b"not" => {}
-        _ => return Err(Refused::Syntax),
+        _ => return Err(CommandError::Syntax),
     }
     let mut result = call.string(Call::read, sources[0])?.0.unwrap_or_default().to_vec();
     for source in &sources[1..] {

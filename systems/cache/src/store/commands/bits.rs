@@ -2,13 +2,13 @@
 //! zero.
 
 use super::{Call, Done, copy};
-use crate::command::{Refused, integer, number};
+use crate::command::{CommandError, integer, number};
 use crate::effect::Effect;
 use crate::events::Classes;
 use crate::reply::{self, Sink as _};
 
-const OFFSET: Refused = Refused::Other("ERR bit offset is not an integer or out of range");
-const TYPE: Refused = Refused::Other(
+const OFFSET: CommandError = CommandError::Other("ERR bit offset is not an integer or out of range");
+const TYPE: CommandError = CommandError::Other(
     "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
 );
 
@@ -36,13 +36,13 @@ enum Action {
 }
 
 impl Field {
-    fn bit(call: &Call<'_, '_>, offset: &[u8]) -> Result<Field, Refused> {
+    fn bit(call: &Call<'_, '_>, offset: &[u8]) -> Result<Field, CommandError> {
         Field { first: 0, bits: 1, is_signed: false }.at(call, offset, 1)
     }
 
     /// Parses a type such as `i16` and an offset. The offset is in bits, or in field widths if it starts with
     /// `#`.
-    fn parse(call: &Call<'_, '_>, kind: &[u8], offset: &[u8]) -> Result<Field, Refused> {
+    fn parse(call: &Call<'_, '_>, kind: &[u8], offset: &[u8]) -> Result<Field, CommandError> {
         let (is_signed, bits) = match kind.split_first().and_then(|(sign, bits)| Some((sign, integer(bits)?)))
         {
             Some((b'i', bits @ 1..=64)) => (true, bits),
@@ -55,7 +55,7 @@ impl Field {
             .map_or_else(|| field.at(call, offset, 1), |count| field.at(call, count, field.bits))
     }
 
-    fn at(self, call: &Call<'_, '_>, count: &[u8], unit: usize) -> Result<Field, Refused> {
+    fn at(self, call: &Call<'_, '_>, count: &[u8], unit: usize) -> Result<Field, CommandError> {
         let first = integer(count).and_then(|count| usize::try_from(count).ok()?.checked_mul(unit));
         let first = first.filter(|first| first.saturating_add(self.bits - 1) / 8 < call.longest);
         Ok(Field { first: first.ok_or(OFFSET)?, ..self })
@@ -90,7 +90,7 @@ impl Field {
 
     /// Stores `number` in this field of the string at `key`, extending the string if necessary. Returns true
     /// if the string changed.
-    fn write(self, call: &mut Call<'_, '_>, key: &[u8], number: i128) -> Result<bool, Refused> {
+    fn write(self, call: &mut Call<'_, '_>, key: &[u8], number: i128) -> Result<bool, CommandError> {
         let string = call.string(Call::find, key)?.0.unwrap_or_default();
         let (old, behind) = self.around(string);
         let mask = ((1 << self.bits) - 1) << behind;
@@ -113,7 +113,7 @@ pub(crate) fn getbit(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 pub(crate) fn setbit(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (key, field) = (arguments[0], Field::bit(call, arguments[1])?);
     let [digit @ (b'0' | b'1')] = arguments[2] else {
-        return Err(Refused::Other("ERR bit is not an integer or out of range"));
+        return Err(CommandError::Other("ERR bit is not an integer or out of range"));
     };
     let old = field.read(call.string(Call::find, key)?.0);
     if field.write(call, key, (digit - b'0').into())? {
@@ -122,24 +122,24 @@ pub(crate) fn setbit(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     call.integer(old)
 }
 
-fn actions(call: &Call<'_, '_>, mut words: &[&[u8]]) -> Result<Vec<(Field, Action, Overflow)>, Refused> {
+fn actions(call: &Call<'_, '_>, mut words: &[&[u8]]) -> Result<Vec<(Field, Action, Overflow)>, CommandError> {
     let (mut actions, mut overflow) = (Vec::new(), Overflow::Wrap);
     while let Some(name) = words.split_off_first() {
-        let mut take = |count| words.split_off(..count).ok_or(Refused::Syntax);
+        let mut take = |count| words.split_off(..count).ok_or(CommandError::Syntax);
         let name = name.to_ascii_lowercase();
         if name == b"overflow" {
             overflow = match &*take(1)?[0].to_ascii_lowercase() {
                 b"wrap" => Overflow::Wrap,
                 b"sat" => Overflow::Saturate,
                 b"fail" => Overflow::Fail,
-                _ => return Err(Refused::Other("ERR Invalid OVERFLOW type specified")),
+                _ => return Err(CommandError::Other("ERR Invalid OVERFLOW type specified")),
             };
             continue;
         }
         let own = match &*name {
             b"get" => take(2)?,
             b"set" | b"incrby" => take(3)?,
-            _ => return Err(Refused::Syntax),
+            _ => return Err(CommandError::Syntax),
         };
         let field = Field::parse(call, own[0], own[1])?;
         let action = match &*name {
@@ -154,7 +154,7 @@ fn actions(call: &Call<'_, '_>, mut words: &[&[u8]]) -> Result<Vec<(Field, Actio
 
 pub(crate) fn bitfield_ro(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     if actions(call, &arguments[1..])?.iter().any(|(_, action, _)| !matches!(action, Action::Get)) {
-        return Err(Refused::Other("ERR BITFIELD_RO only supports the GET subcommand"));
+        return Err(CommandError::Other("ERR BITFIELD_RO only supports the GET subcommand"));
     }
     bitfield(call, arguments)
 }

@@ -11,7 +11,7 @@ use std::hash::BuildHasher as _;
 
 use super::{Call, Done};
 use crate::command::options::{self, Scan};
-use crate::command::{Refused, integer};
+use crate::command::{CommandError, integer};
 use crate::effect::{Effect, Journal as _};
 use crate::mutation::Mutation;
 use crate::store::entries::Entry;
@@ -28,21 +28,21 @@ fn max_removals(call: &Call<'_, '_>) -> usize {
 }
 
 /// Validates a database number.
-pub(super) fn database(call: &Call<'_, '_>, number: i64) -> Result<usize, Refused> {
+pub(super) fn database(call: &Call<'_, '_>, number: i64) -> Result<usize, CommandError> {
     if number != 0 && call.longest == request::LONGEST_IN_CLUSTER && !call.store.is_unsharded {
-        return Err(Refused::Other(ONLY_DATABASE_0));
+        return Err(CommandError::Other(ONLY_DATABASE_0));
     }
     usize::try_from(number)
         .ok()
         .filter(|number| *number < DATABASES)
-        .ok_or(Refused::Other("ERR DB index is out of range"))
+        .ok_or(CommandError::Other("ERR DB index is out of range"))
 }
 
 pub(crate) fn ping(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     match arguments {
         [] => call.status("PONG"),
         [text] => call.text(Some(text)),
-        _ => Err(Refused::Count("ping".to_owned())),
+        _ => Err(CommandError::Count("ping".to_owned())),
     }
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn flushdb(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     match arguments {
         [] => {}
         [how] if how.eq_ignore_ascii_case(b"sync") || how.eq_ignore_ascii_case(b"async") => {}
-        _ => return Err(Refused::Syntax),
+        _ => return Err(CommandError::Syntax),
     }
     call.table().clear();
     call.effects.note(|| Effect::Cleared);
@@ -89,8 +89,8 @@ pub(crate) fn flushall(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 }
 
 pub(crate) fn swapdb(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    let one = integer(arguments[0]).ok_or(Refused::Other("ERR invalid first DB index"))?;
-    let other = integer(arguments[1]).ok_or(Refused::Other("ERR invalid second DB index"))?;
+    let one = integer(arguments[0]).ok_or(CommandError::Other("ERR invalid first DB index"))?;
+    let other = integer(arguments[1]).ok_or(CommandError::Other("ERR invalid second DB index"))?;
     let both @ [one, other] = [database(call, one)?, database(call, other)?];
     if one != other {
         call.store.swap_databases(one, other);

@@ -6,7 +6,7 @@ use super::numbers::{Float, NO_FLOAT, OVERFLOW};
 use super::sampling::Sample;
 use super::{Call, Done, WRONG_TYPE, copy, pairs};
 use crate::command::options::{self, Scan};
-use crate::command::{Refused, integer, number};
+use crate::command::{CommandError, integer, number};
 use crate::effect::Effect;
 use crate::events::Classes;
 use crate::pattern;
@@ -20,7 +20,7 @@ impl<'b> Call<'_, 'b> {
         &mut self,
         find: impl FnOnce(&mut Self, &[u8]) -> Option<Place>,
         key: &[u8],
-    ) -> Result<(Fields<'_>, &mut Counted<'b>), Refused> {
+    ) -> Result<(Fields<'_>, &mut Counted<'b>), CommandError> {
         let found = find(self, key);
         let (table, out) = self.both();
         Ok((found.map_or(Some(Fields::NONE), |place| table.fields(table.get(place))).ok_or(WRONG_TYPE)?, out))
@@ -32,7 +32,7 @@ impl<'b> Call<'_, 'b> {
         key: &[u8],
         pairs: &[[&[u8]; 2]],
         event: &'static str,
-    ) -> Result<usize, Refused> {
+    ) -> Result<usize, CommandError> {
         let packing = self.context.packing;
         let (old, _) = self.hash(Call::find, key)?;
         let free = packing.fields.saturating_sub(old.len());
@@ -89,8 +89,10 @@ pub(crate) fn hdel(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 pub(crate) fn hincrby(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (key, field, by) = (arguments[0], arguments[1], number(arguments[2])?);
     let old = call.hash(Call::find, key)?.0.get(field).map_or(Some(0), integer);
-    let sum =
-        old.ok_or(Refused::Other("ERR hash value is not an integer"))?.checked_add(by).ok_or(OVERFLOW)?;
+    let sum = old
+        .ok_or(CommandError::Other("ERR hash value is not an integer"))?
+        .checked_add(by)
+        .ok_or(OVERFLOW)?;
     call.set_fields(key, &[[field, sum.to_string().as_bytes()]], "hincrby")?;
     call.integer(sum)
 }
@@ -98,10 +100,10 @@ pub(crate) fn hincrby(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 pub(crate) fn hincrbyfloat(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (key, field, by) = (arguments[0], arguments[1], Float::parse(arguments[2]).ok_or(NO_FLOAT)?);
     if by.binary.is_infinite() {
-        return Err(Refused::Other("ERR value is NaN or Infinity"));
+        return Err(CommandError::Other("ERR value is NaN or Infinity"));
     }
     let old = Float::parse(call.hash(Call::find, key)?.0.get(field).unwrap_or(b"0"));
-    let sum = old.ok_or(Refused::Other("ERR hash value is not a float"))?.plus(by)?;
+    let sum = old.ok_or(CommandError::Other("ERR hash value is not a float"))?.plus(by)?;
     call.set_fields(key, &[[field, sum.as_bytes()]], "hincrbyfloat")?;
     call.text(Some(sum.as_bytes()))
 }
@@ -179,7 +181,7 @@ pub(crate) fn hrandfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let with_values = match &arguments[2..] {
         [] => false,
         [option] if option.eq_ignore_ascii_case(b"withvalues") => true,
-        _ => return Err(Refused::Syntax),
+        _ => return Err(CommandError::Syntax),
     };
     let (fields, out) = call.hash(Call::read, arguments[0])?;
     let texts =

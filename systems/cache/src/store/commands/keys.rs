@@ -2,7 +2,7 @@
 
 use super::databases::database;
 use super::{Call, Done};
-use crate::command::{Refused, integer, number, shown, table};
+use crate::command::{CommandError, integer, number, shown, table};
 use crate::effect::Effect;
 use crate::events::Classes;
 use crate::mutation::Mutation;
@@ -10,7 +10,7 @@ use crate::reply::Sink as _;
 use crate::store::collections::Type;
 use crate::store::entries::{Kind, Place, Use};
 
-const SAME: Refused = Refused::Other("ERR source and destination objects are the same");
+const SAME: CommandError = CommandError::Other("ERR source and destination objects are the same");
 
 pub(crate) fn del(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let removed = arguments.iter().filter(|key| call.delete(key)).count();
@@ -88,8 +88,8 @@ fn copy_to(
     may
 }
 
-fn renamed(call: &mut Call<'_, '_>, from: &[u8], to: &[u8], replaces: bool) -> Result<bool, Refused> {
-    call.find(from).ok_or(Refused::Other("ERR no such key"))?;
+fn renamed(call: &mut Call<'_, '_>, from: &[u8], to: &[u8], replaces: bool) -> Result<bool, CommandError> {
+    call.find(from).ok_or(CommandError::Other("ERR no such key"))?;
     Ok(from != to && copy_to(call, from, (call.context.database, to), replaces, true))
 }
 
@@ -117,8 +117,8 @@ pub(crate) fn copy(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     while let Some(option) = options.next() {
         match &*option.to_ascii_lowercase() {
             b"replace" => replaces = true,
-            b"db" => to.0 = database(call, number(options.next().ok_or(Refused::Syntax)?)?)?,
-            _ => return Err(Refused::Syntax),
+            b"db" => to.0 = database(call, number(options.next().ok_or(CommandError::Syntax)?)?)?,
+            _ => return Err(CommandError::Syntax),
         }
     }
     if to == (call.context.database, arguments[0]) {
@@ -133,7 +133,7 @@ pub(crate) fn object(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     if !matches!(&*what, b"encoding" | b"refcount" | b"idletime" | b"freq") {
         return help(call, "OBJECT", arguments[0]);
     }
-    let [_, key] = arguments else { return Err(Refused::Count(format!("object|{}", shown(&what)))) };
+    let [_, key] = arguments else { return Err(CommandError::Count(format!("object|{}", shown(&what)))) };
     let found = call.peek(key);
     call.out().looked_up(found.is_some());
     let Some(place) = found else { return call.text(None) };
@@ -159,7 +159,7 @@ pub(crate) fn object(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         (b"refcount", _) => call.integer(1),
         (b"idletime", Use::At(_)) => call.integer(idleness * 256 / 1000),
         (b"freq", Use::Counted { .. }) => call.integer(u64::from(u8::MAX) - idleness),
-        _ => Err(Refused::Other("ERR FREQ needs a maxmemory-policy with LFU, and IDLETIME one without")),
+        _ => Err(CommandError::Other("ERR FREQ needs a maxmemory-policy with LFU, and IDLETIME one without")),
     }
 }
 
@@ -168,10 +168,10 @@ pub(crate) fn memory(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         [what, ..] if !what.eq_ignore_ascii_case(b"usage") => {
             return help(call, "MEMORY", what);
         }
-        [_] => return Err(Refused::Count("memory|usage".to_owned())),
+        [_] => return Err(CommandError::Count("memory|usage".to_owned())),
         [_, _] => {}
         [_, _, option, samples] if option.eq_ignore_ascii_case(b"samples") => _ = number(samples)?,
-        _ => return Err(Refused::Syntax),
+        _ => return Err(CommandError::Syntax),
     }
     match call.peek(arguments[1]).map(|place| call.table().bytes_of(place)) {
         Some(bytes) => call.integer(bytes),
@@ -182,5 +182,5 @@ pub(crate) fn memory(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 /// Handles `HELP`, and rejects any other subcommand.
 fn help(call: &mut Call<'_, '_>, name: &'static str, what: &[u8]) -> Done {
     let help = table::help(name.as_bytes()).filter(|_| what.eq_ignore_ascii_case(b"help"));
-    help.map(|help| help.write(call.out().out)).ok_or_else(|| Refused::Subcommand(shown(what), name))
+    help.map(|help| help.write(call.out().out)).ok_or_else(|| CommandError::Subcommand(shown(what), name))
 }

@@ -24,17 +24,17 @@ use super::fields::Packing;
 use super::table::Table;
 use super::{FULL, Millis, Store};
 use crate::command::table::{self, Runner, Spec};
-use crate::command::{Expires, Refused};
+use crate::command::{CommandError, Expires};
 use crate::effect::{Effect, Journal as _};
 use crate::events::Classes;
 use crate::mutation::{Log, Mutation};
 use crate::reply::{self, Counted, Counts, Sink};
 use crate::watches::Watches;
 
-pub(crate) type Done = Result<(), Refused>;
+pub(crate) type Done = Result<(), CommandError>;
 
-const WRONG_TYPE: Refused =
-    Refused::Other("WRONGTYPE Operation against a key holding the wrong kind of value");
+const WRONG_TYPE: CommandError =
+    CommandError::Other("WRONGTYPE Operation against a key holding the wrong kind of value");
 
 /// The state that a command needs in addition to the store.
 #[derive(Debug)]
@@ -113,13 +113,13 @@ impl Store {
         let mut call = Call { store: self, context, effects, spec, longest };
         call.enter(call.context.database);
         let done = match spec.runner {
-            _ if !has_room && spec.has(table::GROWS) => Err(Refused::Other(FULL)),
+            _ if !has_room && spec.has(table::GROWS) => Err(CommandError::Other(FULL)),
             Runner::Store(function) => function.0(&mut call, &words[1..]),
-            _ => Err(Refused::Other("ERR this command needs a server")),
+            _ => Err(CommandError::Other("ERR this command needs a server")),
         };
         call.effects.leave(call.context.database);
-        if let Err(refused) = done {
-            reply::error(context.out.out, &refused.to_string());
+        if let Err(rejected) = done {
+            reply::error(context.out.out, &rejected.to_string());
         }
     }
 }
@@ -189,7 +189,7 @@ impl<'b> Call<'_, 'b> {
         &mut self,
         find: impl FnOnce(&mut Self, &[u8]) -> Option<Place>,
         key: &[u8],
-    ) -> Result<(Option<&[u8]>, &mut Counted<'b>), Refused> {
+    ) -> Result<(Option<&[u8]>, &mut Counted<'b>), CommandError> {
         let found = find(self, key);
         let (table, out) = self.both();
         match found.map(|place| table.get(place)) {
@@ -277,9 +277,9 @@ fn copy(bytes: &[u8]) -> Bytes {
 }
 
 /// Splits the arguments into pairs. If their number is odd, returns an arity error for the command `name`.
-fn pairs<'a, 'b>(name: &str, arguments: &'a [&'b [u8]]) -> Result<&'a [[&'b [u8]; 2]], Refused> {
+fn pairs<'a, 'b>(name: &str, arguments: &'a [&'b [u8]]) -> Result<&'a [[&'b [u8]; 2]], CommandError> {
     match arguments.as_chunks() {
         (pairs, []) => Ok(pairs),
-        _ => Err(Refused::Count(name.to_owned())),
+        _ => Err(CommandError::Count(name.to_owned())),
     }
 }

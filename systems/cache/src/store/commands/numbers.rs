@@ -1,11 +1,11 @@
 //! Commands for strings that are numbers.
 
 use super::{Call, Done};
-use crate::command::{Expires, Refused, number};
+use crate::command::{CommandError, Expires, number};
 use crate::events::Classes;
 
-pub(super) const OVERFLOW: Refused = Refused::Other("ERR increment or decrement would overflow");
-pub(super) const NO_FLOAT: Refused = Refused::Other("ERR value is not a valid float");
+pub(super) const OVERFLOW: CommandError = CommandError::Other("ERR increment or decrement would overflow");
+pub(super) const NO_FLOAT: CommandError = CommandError::Other("ERR value is not a valid float");
 
 /// The maximum number of decimal places in the result of a float increment, as in Redis.
 const PLACES: usize = 17;
@@ -16,7 +16,7 @@ pub(crate) fn incr(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 
 pub(crate) fn decr(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let by = arguments.get(1).map_or(Ok(1), |by| number(by))?;
-    add(call, arguments[0], by.checked_neg().ok_or(Refused::Overflow)?)
+    add(call, arguments[0], by.checked_neg().ok_or(CommandError::Overflow)?)
 }
 
 fn add(call: &mut Call<'_, '_>, key: &[u8], by: i64) -> Done {
@@ -52,7 +52,7 @@ impl Float {
         Some(Float { binary, decimal: format!("{whole}{fraction:0<PLACES$.PLACES$}").parse().ok() })
     }
 
-    pub(super) fn plus(self, other: Float) -> Result<String, Refused> {
+    pub(super) fn plus(self, other: Float) -> Result<String, CommandError> {
         if let Some(sum) = self.decimal.zip(other.decimal).and_then(|(one, other)| one.checked_add(other)) {
             let mut text = format!("{sum:0width$}", width = PLACES + 1 + usize::from(sum < 0));
             text.insert(text.len() - PLACES, '.');
@@ -61,6 +61,6 @@ impl Float {
         let sum = self.binary + other.binary;
         sum.is_finite()
             .then(|| sum.to_string())
-            .ok_or(Refused::Other("ERR increment would produce NaN or Infinity"))
+            .ok_or(CommandError::Other("ERR increment would produce NaN or Infinity"))
     }
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::Call;
-use crate::command::{Refused, number};
+use crate::command::{CommandError, number};
 use crate::store::eviction::random;
 
 /// The maximum number of members in a sample with repetitions. The limit is needed because sampling blocks
 /// all other clients.
 const MAX_REPEATED: usize = 1 << 20;
 
-const TOO_MANY: Refused = Refused::Other("ERR value is out of range");
+const TOO_MANY: CommandError = CommandError::Other("ERR value is out of range");
 
 /// A request for random members.
 #[derive(Clone, Copy)]
@@ -29,7 +29,7 @@ impl Sample {
     }
 
     /// Parses a count. A negative count allows repetitions.
-    pub(super) fn parse(call: &mut Call<'_, '_>, count: &[u8]) -> Result<Sample, Refused> {
+    pub(super) fn parse(call: &mut Call<'_, '_>, count: &[u8]) -> Result<Sample, CommandError> {
         let count = number(count)?;
         let may_repeat = count < 0;
         let count = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
@@ -56,7 +56,11 @@ impl Sample {
 
     /// Rejects a sample with repetitions if its reply would be too large. `size` returns the size of a
     /// member.
-    pub(super) fn check_size(self, len: usize, size: impl Fn(usize) -> usize) -> Result<Sample, Refused> {
+    pub(super) fn check_size(
+        self,
+        len: usize,
+        size: impl Fn(usize) -> usize,
+    ) -> Result<Sample, CommandError> {
         if self.may_repeat && self.positions(len).map(size).sum::<usize>() > self.max_bytes {
             return Err(TOO_MANY);
         }

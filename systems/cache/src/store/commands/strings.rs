@@ -2,12 +2,13 @@
 
 use super::{Call, Done, copy, expiry, pairs};
 use crate::command::options::{self, Clock};
-use crate::command::{Condition, Expires, Refused, Unit, number};
+use crate::command::{CommandError, Condition, Expires, Unit, number};
 use crate::effect::Effect;
 use crate::events::Classes;
 use crate::reply::{self, Sink as _};
 
-const TOO_LONG: Refused = Refused::Other("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
+const TOO_LONG: CommandError =
+    CommandError::Other("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
 
 /// Stores a string as `SET` does, and records the keyspace events for the write.
 #[inline]
@@ -141,7 +142,7 @@ pub(crate) fn getrange(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 pub(crate) fn setrange(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (key, bytes) = (arguments[0], arguments[2]);
     let offset =
-        usize::try_from(number(arguments[1])?).or(Err(Refused::Other("ERR offset is out of range")))?;
+        usize::try_from(number(arguments[1])?).or(Err(CommandError::Other("ERR offset is out of range")))?;
     let length = call.string(Call::find, key)?.0.map_or(0, <[u8]>::len);
     if bytes.is_empty() {
         return call.integer(length);

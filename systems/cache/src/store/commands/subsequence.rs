@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::{Call, Done};
-use crate::command::{Refused, number};
+use crate::command::{CommandError, number};
 use crate::reply::{self, Sink as _};
 
 pub(crate) fn lcs(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
@@ -11,7 +11,7 @@ pub(crate) fn lcs(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         call.string(Call::read, arguments[key]).map(|(value, _)| value.unwrap_or_default().to_vec())
     });
     let (Ok(one), Ok(other)) = (one, other) else {
-        return Err(Refused::Other("ERR The specified keys must contain string values"));
+        return Err(CommandError::Other("ERR The specified keys must contain string values"));
     };
     let mut only_length = false;
     let mut places = false;
@@ -24,16 +24,16 @@ pub(crate) fn lcs(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
             b"idx" => places = true,
             b"withmatchlen" => with_lengths = true,
             b"minmatchlen" => {
-                shortest = usize::try_from(number(options.next().ok_or(Refused::Syntax)?)?).unwrap_or(0);
+                shortest = usize::try_from(number(options.next().ok_or(CommandError::Syntax)?)?).unwrap_or(0);
             }
-            _ => return Err(Refused::Syntax),
+            _ => return Err(CommandError::Syntax),
         }
     }
     if only_length && places {
-        return Err(Refused::Other("ERR If you want both the length and indexes, please just use IDX."));
+        return Err(CommandError::Other("ERR If you want both the length and indexes, please just use IDX."));
     }
     if (one.len() + 1).saturating_mul(other.len() + 1) > call.longest / size_of::<u32>() {
-        return Err(Refused::Other(
+        return Err(CommandError::Other(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
     }

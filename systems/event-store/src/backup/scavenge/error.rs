@@ -61,7 +61,7 @@ impl From<Error> for Failure {
             | Error::InUse(_)
             | Error::InsideInput(_)
             | Error::NotEmpty(_)
-            | Error::NotAllowed(_) => Failure::wrong(why),
+            | Error::NotAllowed(_) => Failure::usage(why),
             Error::NoBackup(_) => Failure::damaged(why),
             Error::State(failure) => failure,
             Error::Check(path, fault) => Failure::of_fault(&path, &fault),

@@ -71,14 +71,14 @@ impl Acl {
         // Reject a wildcard such as `order-*`. `event-store read` accepts wildcards, but an ACL would only
         // protect a stream with that literal name.
         if self.stream.ends_with('*') {
-            return Err(Failure::wrong(format!(
+            return Err(Failure::usage(format!(
                 "`{}` is a pattern, but an ACL applies to one stream; use `$streamPrefixAcls` in `$settings` instead",
                 self.stream
             )));
         }
         for (permission, field, roles) in self.fields() {
             if !roles.is_empty() && self.inherit.contains(&permission) {
-                return Err(Failure::wrong(format!(
+                return Err(Failure::usage(format!(
                     "`{field}` can't be both set and inherited; remove one of the flags"
                 )));
             }

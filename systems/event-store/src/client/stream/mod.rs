@@ -38,7 +38,7 @@ fn stream_name(name: &str) -> Result<String, &'static str> {
 fn reject_virtual(stream: &str, command: &str) -> Result<(), Failure> {
     let has_virtual_prefix = ["$ce-", "$et-", "$idx-"].iter().any(|prefix| stream.starts_with(prefix));
     if has_virtual_prefix || stream == "$all" || stream == "$streams" {
-        return Err(Failure::wrong(format!(
+        return Err(Failure::usage(format!(
             "`{stream}` shows the events of other streams; {command} those streams instead"
         )));
     }

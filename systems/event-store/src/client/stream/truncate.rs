@@ -54,7 +54,7 @@ impl Truncate {
             ));
         }
         if before > last + 1 {
-            return Err(Failure::wrong(format!(
+            return Err(Failure::usage(format!(
                 "`{stream}` ends at revision {last}, so --before {before} would hide future events; use at most {}",
                 last + 1
             )));

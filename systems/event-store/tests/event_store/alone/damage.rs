@@ -37,7 +37,7 @@ fn flipped_bit_never_shortens_or_changes_a_stream() {
         "{last} behind {:?}",
         node.status()
     );
-    let (mut refused, mut unread) = (0, 0);
+    let (mut rejected, mut unread) = (0, 0);
     for (name, content) in disk.image() {
         for byte in 0..content.len() {
             let disk = disk.copy();
@@ -46,7 +46,7 @@ fn flipped_bit_never_shortens_or_changes_a_stream() {
                 Err(OpenError::Log(wal::OpenError::Corrupt(why))) => {
                     assert!(!name.ends_with(".events"));
                     assert_eq!(why.file, name, "byte {byte}");
-                    refused += 1;
+                    rejected += 1;
                 }
                 Err(why) => assert!(why.to_string().contains(&name), "byte {byte} of {name}: {why}"),
                 // The node may start if the flipped bit is redundant or not read at startup, but it must
@@ -67,5 +67,5 @@ fn flipped_bit_never_shortens_or_changes_a_stream() {
             }
         }
     }
-    assert!(refused > 1_000 && unread > 1_000, "{refused} failed starts, {unread} reads with an error");
+    assert!(rejected > 1_000 && unread > 1_000, "{rejected} failed starts, {unread} reads with an error");
 }

@@ -67,7 +67,7 @@ async fn parked_events_are_shown_discarded_and_replayed() {
     assert_eq!(server.answer("group replay workers --limit 1"), "workers: replaying 1 parked event");
     let (ids, data) = consumer.next().await.unwrap();
     assert_eq!(data, "2");
-    assert!(server.refusal("group truncate workers", "").contains("is replaying parked events (1 left)"));
+    assert!(server.rejection("group truncate workers", "").contains("is replaying parked events (1 left)"));
 
     consumer.answer(groups::read_req::Content::Ack(Ack { ids })).await;
     await_info(&mut client, |info| info.status == "Live").await;
@@ -138,7 +138,7 @@ workers  orders                 live    0    0          0       0          0"#;
     let message = String::from_utf8(ambiguous.stderr).unwrap();
     assert_eq!(ambiguous.status.code(), Some(254));
     assert!(message.contains("choose one with --stream") && !message.contains('\u{1b}'), "{message}");
-    assert!(server.refusal("group show nobody", "").contains("there is no group `nobody`"));
+    assert!(server.rejection("group show nobody", "").contains("there is no group `nobody`"));
 }
 
 #[tokio::test]

@@ -94,9 +94,9 @@ impl<V: ?Sized> CrlVerifier<V> {
         }
         let algorithms = self.algorithms.all;
         let roots = &self.authorities.roots;
-        let leaf = EndEntityCert::try_from(leaf).map_err(refusal)?;
+        let leaf = EndEntityCert::try_from(leaf).map_err(rejection)?;
         let path = leaf.verify_for_usage(algorithms, roots, intermediates, now, usage, None, None);
-        let path = path.map_err(refusal)?;
+        let path = path.map_err(rejection)?;
 
         // Find each certificate's issuer key: the key of the next certificate in the chain, or the root CA's
         // key for the last.
@@ -122,7 +122,7 @@ impl<V: ?Sized> CrlVerifier<V> {
     }
 }
 
-fn refusal(why: webpki::Error) -> Error {
+fn rejection(why: webpki::Error) -> Error {
     CertificateError::Other(OtherError(Arc::new(why))).into()
 }
 

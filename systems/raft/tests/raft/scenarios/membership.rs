@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use raft::script::Cluster;
-use raft::{Answer, Change, Membership, NodeId, Refusal, Role, Timer, Unchanged};
+use raft::{Answer, Change, Membership, NodeId, RequestError, Role, Timer, Unchanged};
 
 use super::{LATER, core, elect, heartbeat};
 
@@ -151,7 +151,7 @@ fn interrupted_transfer_ends() {
             let answered = |answer: &Answer| {
                 matches!(
                     answer,
-                    Answer::Transferred { .. } | Answer::Refused { why: Refusal::Untransferred, .. }
+                    Answer::Transferred { .. } | Answer::Rejected { why: RequestError::Untransferred, .. }
                 )
             };
             let heard = cluster.answers.iter().filter(|(_, answer)| answered(answer)).count();
@@ -161,9 +161,9 @@ fn interrupted_transfer_ends() {
 }
 
 /// Pops the last response, and returns the reason if it is a rejection.
-fn refused(cluster: &mut Cluster) -> Option<Refusal> {
+fn rejected(cluster: &mut Cluster) -> Option<RequestError> {
     match cluster.answers.pop() {
-        Some((_, Answer::Refused { why, .. })) => Some(why),
+        Some((_, Answer::Rejected { why, .. })) => Some(why),
         _ => None,
     }
 }
@@ -179,12 +179,12 @@ fn learner_promoted_when_caught_up() {
         cluster.settle();
     }
     cluster.change(ID[1], vec![Change::Promote(ID[4])]);
-    assert_eq!(refused(&mut cluster), Some(Unchanged::Behind(ID[4]).into()));
+    assert_eq!(rejected(&mut cluster), Some(Unchanged::Behind(ID[4]).into()));
     cluster.join(ID[4]);
     heartbeat(&mut cluster, ID[1]);
     heartbeat(&mut cluster, ID[1]);
     cluster.change(ID[1], vec![Change::Promote(ID[4])]);
-    assert_eq!(refused(&mut cluster), None);
+    assert_eq!(rejected(&mut cluster), None);
     cluster.settle();
     assert!(core(&cluster, ID[4]).membership().votes(ID[4]));
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use raft::script::Cluster;
 use raft::{
     Answer, Checkpoint, Config, Diverged, EntryId, Index, Input, Log, Membership, Message, NodeId, Now,
-    Output, Proposal, Raft, Refusal, Request, RequestId, Restored, SessionId, Suffix, Voters, Wanted,
+    Output, Proposal, Raft, Request, RequestError, RequestId, Restored, SessionId, Suffix, Voters, Wanted,
 };
 
 use super::{LATER, core, elect, entries, heartbeat, receive, restart_with, terms};
@@ -52,9 +52,9 @@ fn rejection_skips_a_whole_term() {
         cluster.sent = Some(Vec::new());
         elect(&mut cluster, NodeId(1));
         heartbeat(&mut cluster, NodeId(1));
-        let refused = cluster.sent.take().unwrap();
-        let refused = refused.iter().filter(|line| line.starts_with("n3@t8") && line.contains("Diverged"));
-        assert!(refused.count() <= 2, "{name}");
+        let rejected = cluster.sent.take().unwrap();
+        let rejected = rejected.iter().filter(|line| line.starts_with("n3@t8") && line.contains("Diverged"));
+        assert!(rejected.count() <= 2, "{name}");
         assert_eq!(terms(&cluster, NodeId(3)), terms(&cluster, NodeId(1)), "{name}");
     }
 }
@@ -135,9 +135,9 @@ fn append_accepted_only_after_matching_entry() {
             Message::Matched { upto } => Some(upto.0),
             _ => None,
         });
-        let refused = answers().any(|sent| matches!(sent.message, Message::Diverged { .. }));
+        let rejected = answers().any(|sent| matches!(sent.message, Message::Diverged { .. }));
         assert_eq!(
-            (matched, refused),
+            (matched, rejected),
             (agrees, agrees.is_none()),
             "{has:?} gets {comes:?} after {index}@t{term}"
         );
@@ -191,11 +191,11 @@ fn proposals_limited_by_size() {
         config.entry_bytes = 800;
     });
     elect(&mut cluster, NodeId(1));
-    let refused = |cluster: &mut Cluster| {
+    let rejected = |cluster: &mut Cluster| {
         let answers = cluster.answers.drain(..);
         answers
             .filter_map(|(_, answer)| match answer {
-                Answer::Refused { id, why } => Some((id.seq, why)),
+                Answer::Rejected { id, why } => Some((id.seq, why)),
                 _ => None,
             })
             .collect::<Vec<_>>()
@@ -204,14 +204,14 @@ fn proposals_limited_by_size() {
     for seq in 1..=4 {
         cluster.step(NodeId(1), Input::Propose(vec![wants(seq, 700)]));
     }
-    assert_eq!(refused(&mut cluster), [(3, Refusal::Full), (4, Refusal::Full)]);
+    assert_eq!(rejected(&mut cluster), [(3, RequestError::Full), (4, RequestError::Full)]);
     // After a commit, the leader accepts proposals again, but still rejects an oversized proposal.
     cluster.mail.clear();
     cluster.cut.clear();
     heartbeat(&mut cluster, NodeId(1));
     heartbeat(&mut cluster, NodeId(1));
     cluster.step(NodeId(1), Input::Propose(vec![wants(5, 700), wants(6, 900)]));
-    assert_eq!(refused(&mut cluster), [(6, Refusal::TooLarge)]);
+    assert_eq!(rejected(&mut cluster), [(6, RequestError::TooLarge)]);
 }
 
 #[test]

@@ -243,10 +243,10 @@ impl<'a> Search<'_, 'a> {
     /// unanswered transfers before each ready op whose result doesn't match.
     fn work(&mut self, number: usize, level: usize) -> Result<(), Stop> {
         let place = &self.nodes[number].place;
-        let (mut fitting, unfit): (Vec<u32>, Vec<u32>) =
+        let (mut fitting, unfitting): (Vec<u32>, Vec<u32>) =
             place.ready.iter().partition(|op| self.apply(&mut place.balances.clone(), **op));
         if level > 0 {
-            for op in unfit.iter().copied() {
+            for op in unfitting.iter().copied() {
                 self.repair(number, op, level)?;
             }
         } else {
@@ -264,7 +264,7 @@ impl<'a> Search<'_, 'a> {
                 self.extend(number, op, &[], 0)?;
             }
         }
-        if level < LEVELS.len() && !unfit.is_empty() {
+        if level < LEVELS.len() && !unfitting.is_empty() {
             self.schedule(number, level + 1);
         }
         Ok(())

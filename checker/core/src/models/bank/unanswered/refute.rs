@@ -90,9 +90,9 @@ impl Between {
         let mut between = Between { certain: Vec::new(), possible: BTreeMap::new() };
         for span in spans.iter().take_while(|span| span.from() < second.end()) {
             let Some(class) = Class::of(span.attempt.op) else { continue };
-            let is_refused = span.end() < second.end() && span.ret() == Some(&Ret::Moved(false));
+            let is_rejected = span.end() < second.end() && span.ret() == Some(&Ret::Moved(false));
             let is_earlier = first.is_some_and(|first| span.end() < first.from());
-            if is_refused || is_earlier || span.attempt.failed() {
+            if is_rejected || is_earlier || span.attempt.failed() {
                 continue;
             }
             if span.end() < second.from() && first.is_none_or(|first| first.end() < span.from()) {

@@ -25,12 +25,12 @@ impl protocol::Probe for Probe {
     }
 
     fn serves(&self) -> BoxFuture<'_, bool> {
-        self.refusal().map(|refusal| refusal.is_none()).boxed()
+        self.rejection().map(|rejection| rejection.is_none()).boxed()
     }
 
     /// Tries a linearizable read, and returns the error if it fails. The read needs a valid login, access to
     /// the run's key prefix, a leader and a quorum.
-    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+    fn rejection(&self) -> BoxFuture<'_, Option<String>> {
         let request = RangeRequest { key: self.namespace.prefix.clone(), ..RangeRequest::default() };
         self.namespace.call(&RANGE, &self.node, request).map(Result::err).boxed()
     }

@@ -57,7 +57,7 @@ impl protocol::Probe for Probe {
         self.check().map(|checked| checked.is_ok()).boxed()
     }
 
-    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+    fn rejection(&self) -> BoxFuture<'_, Option<String>> {
         self.check().map(Result::err).boxed()
     }
 }

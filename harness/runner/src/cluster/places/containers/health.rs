@@ -134,7 +134,7 @@ impl Probe for ContainerProbe {
         serves.boxed()
     }
 
-    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
-        self.inner.refusal()
+    fn rejection(&self) -> BoxFuture<'_, Option<String>> {
+        self.inner.rejection()
     }
 }

@@ -17,20 +17,20 @@ fn full_disk_rejects_writes_until_space_is_freed() {
         let file = put(&mut disk, "log", &[1; 8192]);
         disk.fill(true);
         let mut length = 8192;
-        let refused = (0..100).find_map(|_| {
+        let rejected = (0..100).find_map(|_| {
             let ticket = disk.write_at(file, length, Bytes::from(vec![2; 100]));
             let result = disk.wait(ticket);
             length += if result.is_ok() { 100 } else { 0 };
             result.err()
         });
-        let error = refused.expect("a full disk rejects a write");
+        let error = rejected.expect("a full disk rejects a write");
         assert_eq!(error.kind(), ErrorKind::StorageFull);
         assert!(length <= 8192 + 4096, "writes fail within 4 KiB");
         assert_eq!(disk.len(file).unwrap(), length, "a rejected write changes nothing");
         disk.kill();
         let over = disk.write_at(file, 0, Bytes::from(vec![3; 4096]));
         overwriting[usize::from(disk.wait(over).is_ok())] += 1;
-        assert!(disk.refused() >= 1);
+        assert!(disk.rejected() >= 1);
         disk.fill(false);
         disk.kill();
         let more = disk.write_at(file, length, Bytes::from(vec![2; 100]));
@@ -213,7 +213,7 @@ fn directory_error_fails_only_one_directory_operation() {
         disk.wait(sync).unwrap();
         let error = failing(&mut disk).unwrap_err();
         assert!(error.to_string().contains("simulated folder"), "{error}");
-        assert_eq!(disk.refused(), 1);
+        assert_eq!(disk.rejected(), 1);
         disk.kill();
         assert_eq!(disk.image().into_keys().collect::<Vec<_>>(), ["log"], "nothing has changed");
         failing(&mut disk).unwrap();

@@ -5,7 +5,7 @@ mod store;
 
 use checker::Budget;
 use history::Outcome;
-use kv::{Answer, Refusal, Reply, Revision};
+use kv::{Answer, KvError, Reply, Revision};
 use replica::{Failed, Unknown};
 use workload::store::Asked;
 use workload::{Banks, Counters, ListAppend, Registers, Sets, UniqueIds};
@@ -74,7 +74,7 @@ fn store_bug_is_found_by_expected_workloads_only() {
 fn assert_calls_are_classified<W: Asking>(workload: &W) {
     let mut calls = 0;
     play_and_watch(workload, 1, StoreBug::None, 300, &mut |sent| {
-        refused_call_fails_and_unanswered_write_is_info(&sent);
+        rejected_call_fails_and_unanswered_write_is_info(&sent);
         invalid_response_is_reported(&sent);
         calls += 1;
     });
@@ -90,9 +90,9 @@ fn understood<W: Asking>(sent: &Sent<'_, W>, outcome: replica::Outcome<Reply>) -
     }
 }
 
-fn refused_call_fails_and_unanswered_write_is_info<W: Asking>(sent: &Sent<'_, W>) {
-    let refused = understood(sent, replica::Outcome::Failed(Failed::Overwritten));
-    assert!(matches!(refused, Some(Outcome::Fail(_))), "{refused:?}");
+fn rejected_call_fails_and_unanswered_write_is_info<W: Asking>(sent: &Sent<'_, W>) {
+    let rejected = understood(sent, replica::Outcome::Failed(Failed::Overwritten));
+    assert!(matches!(rejected, Some(Outcome::Fail(_))), "{rejected:?}");
     let writes = matches!(sent.call, Call::Write { .. });
     for silence in [Unknown::LeaderChanged, Unknown::Timeout, Unknown::Halted] {
         match understood(sent, replica::Outcome::Unknown(silence)) {
@@ -104,7 +104,7 @@ fn refused_call_fails_and_unanswered_write_is_info<W: Asking>(sent: &Sent<'_, W>
 }
 
 fn invalid_response_is_reported<W: Asking>(sent: &Sent<'_, W>) {
-    for result in [Ok(Answer::Compacted), Ok(Answer::Size(1)), Err(Refusal::EmptyKey)] {
+    for result in [Ok(Answer::Compacted), Ok(Answer::Size(1)), Err(KvError::EmptyKey)] {
         let reply = Reply { revision: Revision(7), result };
         assert!(understood(sent, replica::Outcome::Done(reply)).is_none(), "{:?}", sent.call);
     }

@@ -1,7 +1,7 @@
 //! Unions, intersections and differences of sets and sorted sets.
 
 use super::{at_least, is, write_members};
-use crate::command::{Refused, number};
+use crate::command::{CommandError, number};
 use crate::float;
 use crate::reply::{self, Counted, Sink as _};
 use crate::store::collections::{Collection, Type, View};
@@ -56,7 +56,11 @@ fn sum(left: f64, right: f64) -> f64 {
 
 impl<'b> Call<'_, 'b> {
     /// Looks up the inputs of an operation. Commands for sorted sets accept plain sets too.
-    fn inputs(&mut self, keys: &[&[u8]], kind: Type) -> Result<(Vec<Input<'_>>, &mut Counted<'b>), Refused> {
+    fn inputs(
+        &mut self,
+        keys: &[&[u8]],
+        kind: Type,
+    ) -> Result<(Vec<Input<'_>>, &mut Counted<'b>), CommandError> {
         // Read every key first, which removes those that have expired. A removal moves other entries, so it
         // must happen before any entry is borrowed.
         for key in keys {
@@ -138,12 +142,12 @@ pub(crate) fn sintercard(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let key_count = at_least(1, arguments[0], "ERR numkeys should be greater than 0")?;
     let split = arguments[1..].split_at_checked(key_count);
     let (keys, options) =
-        split.ok_or(Refused::Other("ERR Number of keys can't be greater than number of args"))?;
+        split.ok_or(CommandError::Other("ERR Number of keys can't be greater than number of args"))?;
     let mut limit = 0;
     for option in options.chunks(2) {
         match option {
             [name, value] if is(name, "limit") => limit = at_least(0, value, NEGATIVE_LIMIT)?,
-            _ => return Err(Refused::Syntax),
+            _ => return Err(CommandError::Syntax),
         }
     }
     let count = count_common(call.inputs(keys, Type::Set)?.0, limit);
@@ -159,30 +163,30 @@ pub(crate) fn sorted(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         reply::error(call.out().out, &format!("ERR at least 1 input key is needed for '{name}' command"));
         return Ok(());
     };
-    let (keys, mut options) = words[1..].split_at_checked(key_count).ok_or(Refused::Syntax)?;
+    let (keys, mut options) = words[1..].split_at_checked(key_count).ok_or(CommandError::Syntax)?;
     let (mut inputs, out) = call.inputs(keys, Type::SortedSet)?;
 
     let combines_scores = operation != Operation::Difference && output != Output::Count;
     let (mut aggregate, mut with_scores, mut limit) = (sum as Aggregate, false, 0);
     while let Some(option) = options.split_off_first() {
-        let mut values = |count| options.split_off(..count).ok_or(Refused::Syntax);
+        let mut values = |count| options.split_off(..count).ok_or(CommandError::Syntax);
         if combines_scores && is(option, "weights") {
             for ((_, weight), text) in inputs.iter_mut().zip(values(key_count)?) {
-                *weight = float::parse(text).ok_or(Refused::Other("ERR weight value is not a float"))?;
+                *weight = float::parse(text).ok_or(CommandError::Other("ERR weight value is not a float"))?;
             }
         } else if combines_scores && is(option, "aggregate") {
             aggregate = match values(1)?[0] {
                 word if is(word, "sum") => sum,
                 word if is(word, "min") => |total, score| if score < total { score } else { total },
                 word if is(word, "max") => |total, score| if score > total { score } else { total },
-                _ => return Err(Refused::Syntax),
+                _ => return Err(CommandError::Syntax),
             };
         } else if output == Output::Reply && is(option, "withscores") {
             with_scores = true;
         } else if output == Output::Count && is(option, "limit") {
             limit = at_least(0, values(1)?[0], NEGATIVE_LIMIT)?;
         } else {
-            return Err(Refused::Syntax);
+            return Err(CommandError::Syntax);
         }
     }
 

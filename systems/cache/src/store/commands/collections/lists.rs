@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::pops::End;
 use super::{at_least, is, positions};
-use crate::command::{Refused, number};
+use crate::command::{CommandError, number};
 use crate::mutation::{Edit, Mutation, Strings};
 use crate::reply::{self, Sink as _};
 use crate::store::collections::{Type, View};
@@ -16,7 +16,7 @@ pub(super) fn push(
     key: &[u8],
     elements: &[&[u8]],
     end: End,
-) -> Result<usize, Refused> {
+) -> Result<usize, CommandError> {
     let target = call.target(key, Type::List)?;
     let len = call.view(target)?.0.len();
     match end {
@@ -48,7 +48,7 @@ pub(crate) fn llen(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 
 /// Returns the range that contains only the element at `index`. The range is empty if there is no such
 /// element.
-fn single(index: &[u8], len: usize) -> Result<Range<usize>, Refused> {
+fn single(index: &[u8], len: usize) -> Result<Range<usize>, CommandError> {
     number(index).map(|index| positions(index, index, len))
 }
 
@@ -70,10 +70,10 @@ pub(crate) fn lrange(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 
 pub(crate) fn lset(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let target = call.target(arguments[0], Type::List)?;
-    target.place.ok_or(Refused::Other("ERR no such key"))?;
+    target.place.ok_or(CommandError::Other("ERR no such key"))?;
     let range = single(arguments[1], call.view(target)?.0.len())?;
     if range.is_empty() {
-        return Err(Refused::Other("ERR index out of range"));
+        return Err(CommandError::Other("ERR index out of range"));
     }
     call.splice(target, range, [arguments[2]].into_iter(), "lset");
     call.status("OK")
@@ -82,7 +82,7 @@ pub(crate) fn lset(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 pub(crate) fn linsert(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let is_after = is(arguments[1], "after");
     if !is_after && !is(arguments[1], "before") {
-        return Err(Refused::Syntax);
+        return Err(CommandError::Syntax);
     }
     let target = call.target(arguments[0], Type::List)?;
     let (list, _) = call.view(target)?;
@@ -157,7 +157,7 @@ pub(crate) fn lrem(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 }
 
 pub(crate) fn lpos(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    const ZERO_RANK: Refused = Refused::Other(
+    const ZERO_RANK: CommandError = CommandError::Other(
         "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to \
          start from the end of the list",
     );
@@ -171,7 +171,7 @@ pub(crate) fn lpos(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
             [name, value] if is(name, "maxlen") => {
                 limit = at_least(0, value, "ERR MAXLEN can't be negative")?;
             }
-            _ => return Err(Refused::Syntax),
+            _ => return Err(CommandError::Syntax),
         }
         if rank == 0 {
             return Err(ZERO_RANK);

@@ -16,7 +16,7 @@ use std::ops::Range;
 
 use super::{Call, Done, WRONG_TYPE};
 use crate::command::options::{self, Scan};
-use crate::command::{Expires, Refused, integer};
+use crate::command::{CommandError, Expires, integer};
 use crate::events::Classes;
 use crate::mutation::{Edit, Mutation};
 use crate::reply::{self, Counted};
@@ -37,14 +37,14 @@ struct Target<'k> {
 
 impl<'b> Call<'_, 'b> {
     /// Looks up a key for a write.
-    fn target<'k>(&mut self, key: &'k [u8], kind: Type) -> Result<Target<'k>, Refused> {
+    fn target<'k>(&mut self, key: &'k [u8], kind: Type) -> Result<Target<'k>, CommandError> {
         let target = Target { key, kind, place: self.find(key) };
         self.view(target)?;
         Ok(target)
     }
 
     /// Returns a key's collection, which is empty if the key doesn't exist, and the reply buffer.
-    fn view(&mut self, target: Target<'_>) -> Result<(View<'_>, &mut Counted<'b>), Refused> {
+    fn view(&mut self, target: Target<'_>) -> Result<(View<'_>, &mut Counted<'b>), CommandError> {
         let (table, out) = self.both();
         match target.place.map(|place| table.collection(table.get(place))) {
             None => Ok((View::empty(target.kind), out)),
@@ -54,7 +54,7 @@ impl<'b> Call<'_, 'b> {
     }
 
     /// Looks up a key for a read. Returns its collection and the reply buffer.
-    fn collection(&mut self, key: &[u8], kind: Type) -> Result<(View<'_>, &mut Counted<'b>), Refused> {
+    fn collection(&mut self, key: &[u8], kind: Type) -> Result<(View<'_>, &mut Counted<'b>), CommandError> {
         let place = self.read(key);
         self.view(Target { key, kind, place })
     }
@@ -111,7 +111,7 @@ impl<'b> Call<'_, 'b> {
     /// requests.
     fn check_change_size(&self, bytes: usize) -> Done {
         if self.longest == crate::request::LONGEST_IN_CLUSTER && bytes > 256 << 20 {
-            return Err(Refused::Other("ERR in a cluster, one command can change at most 256 MiB"));
+            return Err(CommandError::Other("ERR in a cluster, one command can change at most 256 MiB"));
         }
         Ok(())
     }
@@ -143,7 +143,7 @@ impl<'b> Call<'_, 'b> {
     }
 
     /// Executes `SREM` or `ZREM`.
-    fn remove_members(&mut self, key: &[u8], members: &[&[u8]], kind: Type) -> Result<usize, Refused> {
+    fn remove_members(&mut self, key: &[u8], members: &[&[u8]], kind: Type) -> Result<usize, CommandError> {
         let target = self.target(key, kind)?;
         let removed = self.edit(target, |set| members.iter().filter(|member| set.remove(member)).count());
         let members = || members.iter().copied().collect();
@@ -204,9 +204,9 @@ fn positions(first: i64, last: i64, len: usize) -> Range<usize> {
 }
 
 /// Parses an integer of at least `minimum`. Fails with the message `error` for any other input.
-fn at_least(minimum: usize, text: &[u8], error: &'static str) -> Result<usize, Refused> {
+fn at_least(minimum: usize, text: &[u8], error: &'static str) -> Result<usize, CommandError> {
     let number = integer(text).and_then(|number| usize::try_from(number).ok());
-    number.filter(|number| *number >= minimum).ok_or(Refused::Other(error))
+    number.filter(|number| *number >= minimum).ok_or(CommandError::Other(error))
 }
 
 fn is(word: &[u8], name: &str) -> bool {

@@ -1,7 +1,7 @@
 //! Commands that take elements from one end of a list or a sorted set, including the blocking variants.
 
 use super::{NOT_POSITIVE, Target, at_least, is, lists, write_null_array};
-use crate::command::Refused;
+use crate::command::CommandError;
 use crate::command::options::timeout;
 use crate::command::table::BLOCKS;
 use crate::float;
@@ -21,12 +21,12 @@ impl End {
         if matches!(name, "lpop" | "blpop" | "zpopmin" | "bzpopmin") { End::Front } else { End::Back }
     }
 
-    fn parse(word: &[u8], kind: Type) -> Result<End, Refused> {
+    fn parse(word: &[u8], kind: Type) -> Result<End, CommandError> {
         let (front, back) = if kind == Type::List { ("left", "right") } else { ("min", "max") };
         match word {
             _ if is(word, front) => Ok(End::Front),
             _ if is(word, back) => Ok(End::Back),
-            _ => Err(Refused::Syntax),
+            _ => Err(CommandError::Syntax),
         }
     }
 }
@@ -85,7 +85,7 @@ pub(crate) fn pop_list(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let count = match arguments {
         [_] => None,
         [_, count] => Some(at_least(0, count, NOT_POSITIVE)?),
-        _ => return Err(Refused::Count(call.spec.name.to_owned())),
+        _ => return Err(CommandError::Count(call.spec.name.to_owned())),
     };
     let target = call.target(arguments[0], Type::List)?;
     match (target.place, count) {
@@ -103,7 +103,7 @@ pub(crate) fn pop_sorted(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         [_] => (1, Shape::Flat),
         [_, count] if call.out().speaks_resp3 => (at_least(0, count, NOT_POSITIVE)?, Shape::Nested),
         [_, count] => (at_least(0, count, NOT_POSITIVE)?, Shape::Flat),
-        _ => return Err(Refused::Syntax),
+        _ => return Err(CommandError::Syntax),
     };
     let target = call.target(arguments[0], Type::SortedSet)?;
     pop(call, target, End::from_command(call.spec.name), count, shape)
@@ -137,16 +137,16 @@ pub(crate) fn multi_pop(call: &mut Call<'_, '_>, mut arguments: &[&[u8]]) -> Don
     let seconds = if call.spec.has(BLOCKS) { arguments.split_off_first().copied() } else { None };
     let key_count = at_least(1, arguments[0], "ERR numkeys should be greater than 0")?;
     let Some((keys, [end, options @ ..])) = arguments[1..].split_at_checked(key_count) else {
-        return Err(Refused::Syntax);
+        return Err(CommandError::Syntax);
     };
     let end = End::parse(end, kind)?;
     let count = match options {
         [] => 1,
         [name, count, ..] if is(name, "count") => at_least(1, count, "ERR count should be greater than 0")?,
-        _ => return Err(Refused::Syntax),
+        _ => return Err(CommandError::Syntax),
     };
     if options.len() > 2 {
-        return Err(Refused::Syntax);
+        return Err(CommandError::Syntax);
     }
     seconds.map(timeout).transpose()?;
     pop_first(call, keys, kind, end, Some(count))

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::{is, positions, write_members};
-use crate::command::{Refused, number};
+use crate::command::{CommandError, number};
 use crate::float;
 use crate::store::collections::{Collection, Type, View};
 use crate::store::commands::{Call, Done};
@@ -42,7 +42,7 @@ enum Cut<'a> {
 
 impl<'a> Cut<'a> {
     /// Parses the lower or the upper bound of a range by score or by member.
-    fn parse(by: By, bound: &'a [u8], is_upper: bool) -> Result<Cut<'a>, Refused> {
+    fn parse(by: By, bound: &'a [u8], is_upper: bool) -> Result<Cut<'a>, CommandError> {
         // The cut goes just after the given score or member for an inclusive upper bound or an exclusive
         // lower bound. Otherwise, it goes just before. A leading `(` marks a bound as exclusive.
         let is_after = is_upper != bound.starts_with(b"(");
@@ -50,7 +50,7 @@ impl<'a> Cut<'a> {
             // Redis reads an empty bound as 0.
             let text = bound.strip_prefix(b"(").unwrap_or(bound);
             let score = if text.is_empty() { Some(0.0) } else { float::parse_saturating(text) };
-            let score = score.ok_or(Refused::Other("ERR min or max is not a float"))?;
+            let score = score.ok_or(CommandError::Other("ERR min or max is not a float"))?;
             return Ok(if is_after { Cut::AfterScore(score) } else { Cut::BeforeScore(score) });
         }
         match bound {
@@ -58,7 +58,7 @@ impl<'a> Cut<'a> {
             b"+" => Ok(Cut::End),
             [b'(' | b'[', member @ ..] if is_after => Ok(Cut::AfterMember(member)),
             [b'(' | b'[', member @ ..] => Ok(Cut::BeforeMember(member)),
-            _ => Err(Refused::Other("ERR min or max not valid string range item")),
+            _ => Err(CommandError::Other("ERR min or max not valid string range item")),
         }
     }
 
@@ -83,7 +83,7 @@ enum Bounds<'a> {
 }
 
 impl<'a> Bounds<'a> {
-    fn parse(by: By, lower: &'a [u8], upper: &'a [u8]) -> Result<Bounds<'a>, Refused> {
+    fn parse(by: By, lower: &'a [u8], upper: &'a [u8]) -> Result<Bounds<'a>, CommandError> {
         if by == By::Rank {
             return Ok(Bounds::Ranks(number(lower)?, number(upper)?));
         }
@@ -118,7 +118,7 @@ impl<'a> Query<'a> {
         words: &[&'a [u8]],
         fixed: Option<(By, bool)>,
         allows_scores: bool,
-    ) -> Result<Query<'a>, Refused> {
+    ) -> Result<Query<'a>, CommandError> {
         let (mut by, mut is_reversed) = fixed.unzip();
         let (mut with_scores, mut offset, mut limit) = (false, 0, -1);
         let mut options = &words[2..];
@@ -133,18 +133,18 @@ impl<'a> Query<'a> {
                     limit = number(count)?;
                     options = rest;
                 }
-                _ => return Err(Refused::Syntax),
+                _ => return Err(CommandError::Syntax),
             }
         }
         let by = by.unwrap_or(By::Rank);
         let is_reversed = is_reversed.unwrap_or(false);
         if by == By::Rank && limit != -1 {
-            return Err(Refused::Other(
+            return Err(CommandError::Other(
                 "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
             ));
         }
         if by == By::Member && with_scores {
-            return Err(Refused::Other(
+            return Err(CommandError::Other(
                 "ERR syntax error, WITHSCORES not supported in combination with BYLEX",
             ));
         }

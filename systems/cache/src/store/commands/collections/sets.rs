@@ -1,7 +1,7 @@
 //! Set commands, except for unions, intersections and differences.
 
 use super::{NOT_POSITIVE, at_least, is, write_members};
-use crate::command::Refused;
+use crate::command::CommandError;
 use crate::events::Classes;
 use crate::mutation::{Edit, Strings};
 use crate::reply::{self, Sink as _};
@@ -9,7 +9,7 @@ use crate::store::collections::Type;
 use crate::store::commands::sampling::Sample;
 use crate::store::commands::{Call, Done};
 
-fn add(call: &mut Call<'_, '_>, key: &[u8], members: &[&[u8]]) -> Result<usize, Refused> {
+fn add(call: &mut Call<'_, '_>, key: &[u8], members: &[&[u8]]) -> Result<usize, CommandError> {
     let target = call.target(key, Type::Set)?;
     // Return early if no member is new, because editing a small set copies it. Re-adding existing members is
     // common, for example in sets of cache tags.
@@ -80,7 +80,7 @@ pub(crate) fn spop(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let count = match arguments {
         [_] => None,
         [_, count] => Some(at_least(0, count, NOT_POSITIVE)?),
-        _ => return Err(Refused::Syntax),
+        _ => return Err(CommandError::Syntax),
     };
     let sample = Sample::distinct(call, count.unwrap_or(1));
     let target = call.target(arguments[0], Type::Set)?;
@@ -120,7 +120,7 @@ pub(crate) fn spop(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 
 pub(crate) fn srandmember(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     if arguments.len() > 2 {
-        return Err(Refused::Syntax);
+        return Err(CommandError::Syntax);
     }
     random_members(call, arguments, Type::Set)
 }
@@ -137,7 +137,7 @@ pub(super) fn random_members(call: &mut Call<'_, '_>, arguments: &[&[u8]], kind:
     let with_scores = match &arguments[2..] {
         [] => false,
         [option] if is(option, "withscores") => true,
-        _ => return Err(Refused::Syntax),
+        _ => return Err(CommandError::Syntax),
     };
     let (set, out) = call.collection(arguments[0], kind)?;
     let size = |position| set.get(position).map_or(0, |(member, _)| member.len());

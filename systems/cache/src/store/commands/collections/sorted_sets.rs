@@ -3,7 +3,7 @@
 use smallvec::SmallVec;
 
 use super::{is, sets, stored_score};
-use crate::command::Refused;
+use crate::command::CommandError;
 use crate::float;
 use crate::mutation::{Edit, Strings};
 use crate::reply::{self, Counted, Sink as _};
@@ -25,7 +25,7 @@ struct Options {
 
 impl Options {
     /// Parses the options at the start of `words`. Returns the pairs of score and member that follow.
-    fn parse<'a, 'b>(&mut self, mut words: &'a [&'b [u8]]) -> Result<&'a [[&'b [u8]; 2]], Refused> {
+    fn parse<'a, 'b>(&mut self, mut words: &'a [&'b [u8]]) -> Result<&'a [[&'b [u8]; 2]], CommandError> {
         // Options start with a letter, so check the first byte to skip the comparisons for a typical score.
         while let [word @ [b'A'..=b'z', ..], rest @ ..] = words {
             *match word {
@@ -39,28 +39,28 @@ impl Options {
             } = true;
             words = rest;
         }
-        let (pairs @ [_, ..], []) = words.as_chunks() else { return Err(Refused::Syntax) };
+        let (pairs @ [_, ..], []) = words.as_chunks() else { return Err(CommandError::Syntax) };
         if self.only_new && self.only_existing {
-            return Err(Refused::Exclusive("XX and NX"));
+            return Err(CommandError::Exclusive("XX and NX"));
         }
         if u8::from(self.only_new) + u8::from(self.only_greater) + u8::from(self.only_less) > 1 {
-            return Err(Refused::Exclusive("GT, LT, and/or NX"));
+            return Err(CommandError::Exclusive("GT, LT, and/or NX"));
         }
         if self.increments && pairs.len() > 1 {
-            return Err(Refused::Other("ERR INCR option supports a single increment-element pair"));
+            return Err(CommandError::Other("ERR INCR option supports a single increment-element pair"));
         }
         Ok(pairs)
     }
 
     /// Returns the score that a member gets, or `None` if the options rule out the change.
-    fn new_score(&self, old: Option<f64>, given: f64) -> Result<Option<f64>, Refused> {
+    fn new_score(&self, old: Option<f64>, given: f64) -> Result<Option<f64>, CommandError> {
         let Some(old) = old else { return Ok((!self.only_existing).then_some(given)) };
         if self.only_new {
             return Ok(None);
         }
         let new = if self.increments { old + given } else { given };
         if new.is_nan() {
-            return Err(Refused::Other("ERR resulting score is not a number (NaN)"));
+            return Err(CommandError::Other("ERR resulting score is not a number (NaN)"));
         }
         let is_ruled_out = self.only_greater && new <= old || self.only_less && new >= old;
         Ok((!is_ruled_out).then_some(new))

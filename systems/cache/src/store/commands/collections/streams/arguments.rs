@@ -2,12 +2,13 @@
 
 use std::ops::RangeInclusive;
 
-use crate::command::{Refused, integer, number};
+use crate::command::{CommandError, integer, number};
 use crate::store::Millis;
 use crate::store::collections::{StreamId, View};
 use crate::store::commands::collections::is;
 
-const INVALID_ID: Refused = Refused::Other("ERR Invalid stream ID specified as stream command argument");
+const INVALID_ID: CommandError =
+    CommandError::Other("ERR Invalid stream ID specified as stream command argument");
 
 /// Approximate trimming removes only whole batches of up to this many entries, as Redis does by default.
 const BATCH_ENTRIES: usize = 100;
@@ -17,12 +18,12 @@ const BATCH_BYTES: usize = 8 << 10;
 /// The maximum number of entries that approximate trimming removes without a `LIMIT`.
 const DEFAULT_LIMIT: usize = 100 * BATCH_ENTRIES;
 
-fn id_part(text: &[u8]) -> Result<u64, Refused> {
+fn id_part(text: &[u8]) -> Result<u64, CommandError> {
     str::from_utf8(text.trim_ascii_start()).ok().and_then(|text| text.parse().ok()).ok_or(INVALID_ID)
 }
 
 /// Parses an ID such as `5-1`. An ID such as `5` gets the default sequence number.
-pub(super) fn parse_id(text: &[u8], default_sequence: u64) -> Result<StreamId, Refused> {
+pub(super) fn parse_id(text: &[u8], default_sequence: u64) -> Result<StreamId, CommandError> {
     Ok(match text.iter().position(|byte| *byte == b'-') {
         Some(dash) => StreamId::new(id_part(&text[..dash])?, id_part(&text[dash + 1..])?),
         None => StreamId::new(id_part(text)?, default_sequence),
@@ -30,22 +31,22 @@ pub(super) fn parse_id(text: &[u8], default_sequence: u64) -> Result<StreamId, R
 }
 
 /// Parses the bounds of `XRANGE`, and makes them inclusive.
-pub(super) fn parse_bounds(start: &[u8], end: &[u8]) -> Result<(StreamId, StreamId), Refused> {
+pub(super) fn parse_bounds(start: &[u8], end: &[u8]) -> Result<(StreamId, StreamId), CommandError> {
     let inclusive = |text: &[u8], default_sequence| match text {
         b"-" => Ok(StreamId::MIN),
         b"+" => Ok(StreamId::MAX),
         _ => parse_id(text, default_sequence),
     };
     let first = match start.strip_prefix(b"(") {
-        Some(id) => {
-            parse_id(id, 0)?.successor().ok_or(Refused::Other("ERR invalid start ID for the interval"))?
-        }
+        Some(id) => parse_id(id, 0)?
+            .successor()
+            .ok_or(CommandError::Other("ERR invalid start ID for the interval"))?,
         None => inclusive(start, 0)?,
     };
     let last = match end.strip_prefix(b"(") {
         Some(id) => parse_id(id, u64::MAX)?
             .predecessor()
-            .ok_or(Refused::Other("ERR invalid end ID for the interval"))?,
+            .ok_or(CommandError::Other("ERR invalid end ID for the interval"))?,
         None => inclusive(end, u64::MAX)?,
     };
     Ok((first, last))
@@ -53,7 +54,7 @@ pub(super) fn parse_bounds(start: &[u8], end: &[u8]) -> Result<(StreamId, Stream
 
 /// Parses the ID argument of `XADD` into the IDs that it allows. For example, `5-*` allows every ID with the
 /// time 5.
-fn allowed_ids(text: &[u8], now: Millis) -> Result<RangeInclusive<StreamId>, Refused> {
+fn allowed_ids(text: &[u8], now: Millis) -> Result<RangeInclusive<StreamId>, CommandError> {
     if text == b"*" {
         return Ok(StreamId::new(now.0, 0)..=StreamId::MAX);
     }
@@ -64,36 +65,36 @@ fn allowed_ids(text: &[u8], now: Millis) -> Result<RangeInclusive<StreamId>, Ref
 }
 
 /// Parses the argument of `COUNT`. A negative count means 0.
-pub(super) fn parse_count(text: &[u8]) -> Result<usize, Refused> {
+pub(super) fn parse_count(text: &[u8]) -> Result<usize, CommandError> {
     Ok(usize::try_from(number(text)?).unwrap_or(0))
 }
 
-fn non_negative(text: &[u8], error: &'static str) -> Result<usize, Refused> {
-    usize::try_from(number(text)?).map_err(|_| Refused::Other(error))
+fn non_negative(text: &[u8], error: &'static str) -> Result<usize, CommandError> {
+    usize::try_from(number(text)?).map_err(|_| CommandError::Other(error))
 }
 
 /// Checks the options of `XREAD`. Returns the maximum number of entries per stream.
-pub(super) fn parse_read_options(options: &[[&[u8]; 2]]) -> Result<usize, Refused> {
+pub(super) fn parse_read_options(options: &[[&[u8]; 2]]) -> Result<usize, CommandError> {
     let mut count = 0;
     for [name, value] in options {
         match &*name.to_ascii_lowercase() {
             b"count" => count = parse_count(value)?,
             b"block" => match integer(value) {
                 Some(0..) => {}
-                Some(_) => return Err(Refused::Timeout),
-                None => return Err(Refused::Other("ERR timeout is not an integer or out of range")),
+                Some(_) => return Err(CommandError::Timeout),
+                None => return Err(CommandError::Other("ERR timeout is not an integer or out of range")),
             },
             b"group" => {
-                return Err(Refused::Other(
+                return Err(CommandError::Other(
                     "ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.",
                 ));
             }
             b"noack" => {
-                return Err(Refused::Other(
+                return Err(CommandError::Other(
                     "ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.",
                 ));
             }
-            _ => return Err(Refused::Syntax),
+            _ => return Err(CommandError::Syntax),
         }
     }
     Ok(if count == 0 { usize::MAX } else { count })
@@ -109,7 +110,7 @@ pub(super) struct Addition<'a> {
 }
 
 impl<'a> Addition<'a> {
-    pub(super) fn parse(arguments: &'a [&'a [u8]], now: Millis) -> Result<Addition<'a>, Refused> {
+    pub(super) fn parse(arguments: &'a [&'a [u8]], now: Millis) -> Result<Addition<'a>, CommandError> {
         let mut may_create = true;
         let mut trim = Trim::default();
         let mut rest = trim.parse_options(arguments)?;
@@ -123,7 +124,7 @@ impl<'a> Addition<'a> {
             Some(ids) if !rest.is_empty() && rest.len().is_multiple_of(2) => {
                 Ok(Addition { may_create, trim, ids, fields: rest })
             }
-            _ => Err(Refused::Count("xadd".to_owned())),
+            _ => Err(CommandError::Count("xadd".to_owned())),
         }
     }
 }
@@ -144,17 +145,17 @@ pub(super) struct Trim {
 
 impl Trim {
     /// Parses the arguments of `XTRIM` after the key.
-    pub(super) fn parse(arguments: &[&[u8]]) -> Result<Trim, Refused> {
+    pub(super) fn parse(arguments: &[&[u8]]) -> Result<Trim, CommandError> {
         let mut trim = Trim::default();
         if !trim.parse_options(arguments)?.is_empty() {
-            return Err(Refused::Syntax);
+            return Err(CommandError::Syntax);
         }
         trim.validate(true)?;
         Ok(trim)
     }
 
     /// Parses the trimming options at the start of `words`. Returns the remaining words.
-    fn parse_options<'a>(&mut self, mut words: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], Refused> {
+    fn parse_options<'a>(&mut self, mut words: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], CommandError> {
         while let [name, value, rest @ ..] = words {
             if is(name, "limit") {
                 self.limit = Some(non_negative(value, "ERR The LIMIT argument must be >= 0.")?);
@@ -165,7 +166,7 @@ impl Trim {
                 break;
             }
             if self.threshold.is_some() {
-                return Err(Refused::Other(
+                return Err(CommandError::Other(
                     "ERR syntax error, MAXLEN and MINID options at the same time are not compatible",
                 ));
             }
@@ -182,7 +183,7 @@ impl Trim {
         Ok(words)
     }
 
-    fn validate(&self, needs_threshold: bool) -> Result<(), Refused> {
+    fn validate(&self, needs_threshold: bool) -> Result<(), CommandError> {
         let error = match (self.threshold, self.limit) {
             (None, Some(1..)) => {
                 "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy"
@@ -193,7 +194,7 @@ impl Trim {
             }
             _ => return Ok(()),
         };
-        Err(Refused::Other(error))
+        Err(CommandError::Other(error))
     }
 
     /// Returns the number of entries to remove from the start of a stream.

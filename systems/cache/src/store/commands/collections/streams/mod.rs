@@ -7,7 +7,7 @@ mod arguments;
 
 use self::arguments::{Addition, Trim, parse_bounds, parse_count, parse_id, parse_read_options};
 use super::{is, write_null_array};
-use crate::command::Refused;
+use crate::command::CommandError;
 use crate::command::options::StreamRead;
 use crate::mutation::Edit;
 use crate::reply::{self, Sink as _};
@@ -25,7 +25,7 @@ const GROUP_ID: &str =
 pub(crate) fn xadd(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let Addition { may_create, trim, ids, fields } = Addition::parse(&arguments[1..], call.context.now)?;
     if *ids.end() == StreamId::MIN {
-        return Err(Refused::Other(ZERO_ID));
+        return Err(CommandError::Other(ZERO_ID));
     }
     let target = call.target(arguments[0], Type::Stream)?;
     if target.place.is_none() && !may_create {
@@ -34,15 +34,15 @@ pub(crate) fn xadd(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     // Apply the value size limit to the whole entry, because copying a shard to a replica can't split an
     // entry across messages.
     if fields.iter().map(|field| field.len()).sum::<usize>() > call.longest {
-        return Err(Refused::Other("ERR Elements are too large to be stored"));
+        return Err(CommandError::Other("ERR Elements are too large to be stored"));
     }
 
     // Use the lowest allowed ID above the stream's last ID. IDs therefore keep growing even if a new
     // primary's clock is behind.
     let (stream, _) = call.view(target)?;
-    let id = stream.last_id().successor().ok_or(Refused::Other(EXHAUSTED))?.max(*ids.start());
+    let id = stream.last_id().successor().ok_or(CommandError::Other(EXHAUSTED))?.max(*ids.start());
     if id > *ids.end() {
-        return Err(Refused::Other(OLD_ID));
+        return Err(CommandError::Other(OLD_ID));
     }
 
     let trailer = stream.entry_count()..stream.len();
@@ -58,7 +58,7 @@ pub(crate) fn xtrim(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 }
 
 /// Removes the oldest entries of a stream, as `trim` specifies. Returns how many were removed.
-fn trim_stream(call: &mut Call<'_, '_>, key: &[u8], trim: &Trim) -> Result<usize, Refused> {
+fn trim_stream(call: &mut Call<'_, '_>, key: &[u8], trim: &Trim) -> Result<usize, CommandError> {
     let target = call.target(key, Type::Stream)?;
     let count = trim.count(call.view(target)?.0);
     if count > 0 {
@@ -99,7 +99,7 @@ pub(crate) fn xrange(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     for option in arguments[3..].chunks(2) {
         match option {
             [name, count] if is(name, "count") => limit = parse_count(count)?,
-            _ => return Err(Refused::Syntax),
+            _ => return Err(CommandError::Syntax),
         }
     }
 
@@ -121,10 +121,10 @@ pub(crate) fn xread(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let StreamRead { options, keys, ids } = StreamRead::split(arguments);
     let limit = parse_read_options(options)?;
     if ids.is_empty() {
-        return Err(Refused::Syntax);
+        return Err(CommandError::Syntax);
     }
     if keys.len() != ids.len() {
-        return Err(Refused::Other(UNBALANCED));
+        return Err(CommandError::Other(UNBALANCED));
     }
 
     // Check every key and ID first, because an error can't follow a partial reply.
@@ -135,7 +135,7 @@ pub(crate) fn xread(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         let first = match id {
             b"$" => count,
             b"+" => count.saturating_sub(1),
-            b">" => return Err(Refused::Other(GROUP_ID)),
+            b">" => return Err(CommandError::Other(GROUP_ID)),
             _ => stream.between(StreamId::MIN, parse_id(id, 0)?).end,
         };
         let range = first..count;

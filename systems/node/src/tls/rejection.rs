@@ -21,15 +21,15 @@ const SETTINGS: u8 = 4;
 impl Route {
     /// Probes the peer with a new connection. Returns an explanation if the peer is running but its TLS setup
     /// is incompatible with this node's.
-    pub(crate) async fn refusal(&self, tls: Option<&Tls>) -> Option<String> {
+    pub(crate) async fn rejection(&self, tls: Option<&Tls>) -> Option<String> {
         if let Some(tls) = tls {
-            return self.refusal_of(tls).await;
+            return self.rejection_of(tls).await;
         }
         let [first, ..] = self.greet_in_plaintext().await.ok()?;
         (first == ALERT).then(|| "it requires TLS, which this node doesn't use".to_owned())
     }
 
-    async fn refusal_of(&self, tls: &Tls) -> Option<String> {
+    async fn rejection_of(&self, tls: &Tls) -> Option<String> {
         let mut stream = match handshake(&self.uri, &self.host, tls).await {
             Ok(stream) => stream,
             Err(error) if error.kind() == ErrorKind::InvalidData => return Some(error.to_string()),

@@ -3,7 +3,7 @@
 //! The messages match etcd's, because its clients compare them to decide whether to retry. A message that
 //! guarantees that the request had no effect is never used for a request that may have taken effect.
 
-use raft::{Refusal, Unchanged, Unfit};
+use raft::{ChangeError, RequestError, Unchanged};
 use replica::{Failed, Unknown};
 use tonic::{Code, Status};
 
@@ -45,7 +45,7 @@ pub fn failed(why: Failed) -> Status {
         Failed::NoLeader | Failed::LeaderChanged | Failed::Overwritten | Failed::NotSent | Failed::Halted => {
             Status::unavailable("etcdserver: no leader")
         }
-        Failed::Refused(why) => refused(why),
+        Failed::Refused(why) => rejected(why),
         Failed::Busy => Status::resource_exhausted("etcdserver: too many requests"),
         Failed::ReadTimeout => Status::unavailable("etcdserver: request timed out"),
     }
@@ -54,9 +54,9 @@ pub fn failed(why: Failed) -> Status {
 /// The error for a request that may have been executed.
 pub fn unknown(why: Unknown) -> Status {
     match why {
-        Unknown::Refused(why @ (Refusal::TooLarge | Refusal::Change(_) | Refusal::BadTransferee(_))) => {
-            refused(why)
-        }
+        Unknown::Refused(
+            why @ (RequestError::TooLarge | RequestError::Change(_) | RequestError::BadTransferee(_)),
+        ) => rejected(why),
         Unknown::LeaderChanged | Unknown::Refused(_) => Status::unavailable("etcdserver: leader changed"),
         Unknown::Timeout => Status::unavailable("etcdserver: request timed out"),
         Unknown::Halted => stopped(),
@@ -67,38 +67,39 @@ pub fn unknown(why: Unknown) -> Status {
 }
 
 /// The error for a request that the leader did not accept.
-fn refused(why: Refusal) -> Status {
+fn rejected(why: RequestError) -> Status {
     match why {
-        Refusal::TooLarge => Status::invalid_argument("etcdserver: request is too large"),
-        Refusal::Full => Status::resource_exhausted("etcdserver: too many requests"),
-        Refusal::BadTransferee(_) => Rejected::BadTransferee.into(),
-        Refusal::Change(why) => change_refused(why),
+        RequestError::TooLarge => Status::invalid_argument("etcdserver: request is too large"),
+        RequestError::Full => Status::resource_exhausted("etcdserver: too many requests"),
+        RequestError::BadTransferee(_) => Rejected::BadTransferee.into(),
+        RequestError::Change(why) => change_rejected(why),
         // Report a timeout and not a definite failure, because the transfer's target may still become the
         // leader.
-        Refusal::Untransferred => {
+        RequestError::Untransferred => {
             Status::unavailable("etcdserver: request timed out, leader transfer took too long")
         }
-        Refusal::NoLeader | Refusal::NotLeader | Refusal::Transferring => {
+        RequestError::NoLeader | RequestError::NotLeader | RequestError::Transferring => {
             Status::unavailable("etcdserver: no leader")
         }
     }
 }
 
 /// Returns the error for a rejected membership change, using etcd's message if there is one.
-fn change_refused(why: Unchanged) -> Status {
+fn change_rejected(why: Unchanged) -> Status {
     let precondition = |text: &str| Status::failed_precondition(format!("etcdserver: {text}"));
     match why {
-        Unchanged::Unfit(Unfit::Stranger(_)) => Rejected::NoMember.into(),
-        Unchanged::Unfit(Unfit::NoLearner(_)) => precondition("can only promote a learner member"),
+        Unchanged::Unfit(ChangeError::Stranger(_)) => Rejected::NoMember.into(),
+        Unchanged::Unfit(ChangeError::NoLearner(_)) => precondition("can only promote a learner member"),
         Unchanged::Behind(_) => {
             precondition("can only promote a learner member which is in sync with leader")
         }
-        Unchanged::NoQuorum { .. } | Unchanged::Unfit(Unfit::LastVoter) => {
+        Unchanged::NoQuorum { .. } | Unchanged::Unfit(ChangeError::LastVoter) => {
             precondition("re-configuration failed due to not enough started members")
         }
-        Unchanged::Early | Unchanged::Pending | Unchanged::Outdated | Unchanged::Unfit(Unfit::Joint) => {
-            Status::unavailable(format!("etcdserver: {why}"))
-        }
+        Unchanged::Early
+        | Unchanged::Pending
+        | Unchanged::Outdated
+        | Unchanged::Unfit(ChangeError::Joint) => Status::unavailable(format!("etcdserver: {why}")),
         Unchanged::Unfit(why) => precondition(&why.to_string()),
     }
 }

@@ -11,7 +11,7 @@
 //!   (`ResourceExhausted`): the request, or the response to a read, is too large.
 //! - Every error for [`raft::Unchanged`], such as `etcdserver: re-configuration failed …`
 //!   (`FailedPrecondition` or `Unavailable`): the leader rejected the membership change.
-//! - Every [`Rejected`], [`node::operators::refusal::Rejected`] and [`kv::Refusal`] (`InvalidArgument`,
+//! - Every [`Rejected`], [`node::operators::rejection::Rejected`] and [`KvError`] (`InvalidArgument`,
 //!   `OutOfRange`, `NotFound`, `FailedPrecondition`, `ResourceExhausted` or `DataLoss`): the request is
 //!   invalid, or an alarm blocks it.
 //! - Every [`kv::auth::AuthError`] (`InvalidArgument`, `Unauthenticated`, `PermissionDenied` or
@@ -29,7 +29,8 @@
 //! After `raft-node: executed, but the answer is too long …` (`Unknown`), the request was executed. After any
 //! other error, such as a broken connection, the outcome is unknown.
 
-pub(crate) use node::operators::refusal::{failed, stopped, unknown};
+use kv::KvError;
+pub(crate) use node::operators::rejection::{failed, stopped, unknown};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -70,16 +71,17 @@ impl From<Rejected> for Status {
 
 /// Returns the error for a request that the store rejected. All nodes reject it identically, so it had no
 /// effect.
-pub(crate) fn refused(why: &kv::Refusal) -> Status {
-    use kv::Refusal as R;
+pub(crate) fn rejected(why: &KvError) -> Status {
     let code = match why {
-        R::EmptyKey | R::KeyNotFound | R::TooManyOps | R::DuplicateKey => Code::InvalidArgument,
-        R::Compacted | R::FutureRevision | R::LeaseTooLong => Code::OutOfRange,
-        R::LeaseExists => Code::FailedPrecondition,
-        R::NoSpace => Code::ResourceExhausted,
-        R::Corrupt => Code::DataLoss,
-        R::LeaseNotFound => Code::NotFound,
-        R::Malformed(_) => Code::Internal,
+        KvError::EmptyKey | KvError::KeyNotFound | KvError::TooManyOps | KvError::DuplicateKey => {
+            Code::InvalidArgument
+        }
+        KvError::Compacted | KvError::FutureRevision | KvError::LeaseTooLong => Code::OutOfRange,
+        KvError::LeaseExists => Code::FailedPrecondition,
+        KvError::NoSpace => Code::ResourceExhausted,
+        KvError::Corrupt => Code::DataLoss,
+        KvError::LeaseNotFound => Code::NotFound,
+        KvError::Malformed(_) => Code::Internal,
     };
     Status::new(code, why.to_string())
 }
@@ -111,7 +113,7 @@ pub(crate) fn too_long(response: http::Response<Body>) -> http::Response<Body> {
 
 #[cfg(test)]
 mod tests {
-    use raft::Refusal;
+    use raft::RequestError;
     use replica::{Failed, Unknown};
 
     use super::*;
@@ -127,7 +129,7 @@ mod tests {
     ];
     const UNKNOWN: [Unknown; 5] = [
         Unknown::LeaderChanged,
-        Unknown::Refused(Refusal::NotLeader),
+        Unknown::Refused(RequestError::NotLeader),
         Unknown::Timeout,
         Unknown::Forgotten,
         Unknown::Halted,
@@ -148,10 +150,10 @@ mod tests {
     #[test]
     fn status_codes_match_etcd() {
         let codes = [
-            (refused(&kv::Refusal::EmptyKey), Code::InvalidArgument),
-            (refused(&kv::Refusal::Compacted), Code::OutOfRange),
-            (refused(&kv::Refusal::FutureRevision), Code::OutOfRange),
-            (refused(&kv::Refusal::LeaseNotFound), Code::NotFound),
+            (rejected(&KvError::EmptyKey), Code::InvalidArgument),
+            (rejected(&KvError::Compacted), Code::OutOfRange),
+            (rejected(&KvError::FutureRevision), Code::OutOfRange),
+            (rejected(&KvError::LeaseNotFound), Code::NotFound),
             (Rejected::TooLarge.into(), Code::InvalidArgument),
             (failed(Failed::NoLeader), Code::Unavailable),
             (failed(Failed::Busy), Code::ResourceExhausted),
