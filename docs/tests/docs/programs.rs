@@ -35,9 +35,9 @@ fn crates_have_at_most_one_test_program() {
 }
 
 /// Returns the concatenated contents of all Rust files under a directory.
-fn sources(folder: &Path) -> String {
+fn sources(directory: &Path) -> String {
     let mut text = String::new();
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             text += &sources(&path);

@@ -30,8 +30,8 @@ pub(crate) fn plan(
 /// Validates `plan`, creates its run directory, and starts its cluster.
 pub(crate) async fn start(plan: &Plan) -> Result<Cluster, Error> {
     plan.check()?;
-    let folder = plan.create_folder(SystemTime::now())?;
-    Cluster::start(plan, &folder).await
+    let directory = plan.create_directory(SystemTime::now())?;
+    Cluster::start(plan, &directory).await
 }
 
 /// Returns the order of the systems in a round. It alternates so that leftover background work does not

@@ -113,9 +113,9 @@ impl Command {
             Command::Sim(args) => (args.replay.as_mut_slice(), None),
             Command::Check(args) => (args.files.as_mut_slice(), None),
             Command::Convert(args) => (slice::from_mut(&mut args.file), None),
-            Command::Reduce(args) => (slice::from_mut(&mut args.folder), None),
+            Command::Reduce(args) => (slice::from_mut(&mut args.directory), None),
             Command::Recheck(args) => (args.findings.as_mut_slice(), Some(args.destination.out.as_path())),
-            Command::Heal(args) => (slice::from_mut(&mut args.folder), None),
+            Command::Heal(args) => (slice::from_mut(&mut args.directory), None),
             _ => return,
         };
         for path in paths {

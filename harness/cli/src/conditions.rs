@@ -47,7 +47,7 @@ pub(crate) fn finding_of(name: &str, run: &RealRun) -> SavedFinding {
 
 /// Returns the operations that clients retried, or `None` if the run has no history.
 fn retried_ops(run: &RealRun) -> Option<BTreeSet<String>> {
-    let history = File::open(run.folder.as_ref()?.join("history.jsonl")).ok()?;
+    let history = File::open(run.directory.as_ref()?.join("history.jsonl")).ok()?;
     let lines = BufReader::new(history).lines().map_while(Result::ok).take(MAX_SCANNED_LINES);
     let names = lines.filter(|line| line.contains(RETRY_OF)).filter_map(|line| {
         let line: Value = line.parse().ok()?;

@@ -18,8 +18,8 @@ use crate::run::to_cli_error;
 Example:   harness heal histories/runs/latest")]
 pub(crate) struct HealArgs {
     /// Run directory
-    #[arg(value_name = "RUN", default_value = "histories/runs/latest")]
-    pub(crate) folder: PathBuf,
+    #[arg(id = "folder", value_name = "RUN", default_value = "histories/runs/latest")]
+    pub(crate) directory: PathBuf,
 }
 
 /// Runs `harness heal`.
@@ -29,6 +29,6 @@ pub(crate) fn heal(args: &HealArgs) -> Result<Exit, CliError> {
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(CliError::internal)?;
     // Ignore output errors, so that the cleanup continues even if stdout is closed.
     let print_line = |line: &str| drop(render::text(&format!("{}\n", history::printable(line))));
-    runtime.block_on(runner::heal(&args.folder, &print_line)).map_err(|error| to_cli_error(&error))?;
+    runtime.block_on(runner::heal(&args.directory, &print_line)).map_err(|error| to_cli_error(&error))?;
     Ok(Exit::Valid)
 }

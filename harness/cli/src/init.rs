@@ -31,8 +31,8 @@ pub(crate) struct InitArgs {
     name: String,
 
     /// Directory to create; if it exists, it must be empty [default: NAME]
-    #[arg(value_name = "DIR")]
-    folder: Option<PathBuf>,
+    #[arg(id = "folder", value_name = "DIR")]
+    directory: Option<PathBuf>,
 }
 
 /// A catalog system or an example that `harness init` can copy.
@@ -44,7 +44,7 @@ enum Template {
 /// Runs `harness init`.
 pub(crate) fn init(args: InitArgs) -> Result<Exit, CliError> {
     if runner::systems::is_compose_file(&args.name) {
-        if args.folder.is_some() {
+        if args.directory.is_some() {
             return Err(CliError::usage(
                 "init: the draft is written next to the Compose file, so leave out DIR",
             ));
@@ -53,14 +53,15 @@ pub(crate) fn init(args: InitArgs) -> Result<Exit, CliError> {
         return Ok(Exit::Valid);
     }
     let template = template_named(&args.name)?;
-    let folder = args.folder.unwrap_or_else(|| args.name.into());
-    let invalid = |why: &dyn std::fmt::Display| CliError::usage(format_args!("{}: {why}", folder.display()));
-    if fs::read_dir(&folder).is_ok_and(|mut files| files.next().is_some()) {
+    let directory = args.directory.unwrap_or_else(|| args.name.into());
+    let invalid =
+        |why: &dyn std::fmt::Display| CliError::usage(format_args!("{}: {why}", directory.display()));
+    if fs::read_dir(&directory).is_ok_and(|mut files| files.next().is_some()) {
         return Err(invalid(&"this directory is not empty; choose another one"));
     }
     let text = match template {
-        Template::System(entry) => copy_system(entry, &folder),
-        Template::Example(example) => copy_example(example, &folder),
+        Template::System(entry) => copy_system(entry, &directory),
+        Template::Example(example) => copy_example(example, &directory),
     };
     render::text(&text.map_err(|error| invalid(&error))?)?;
     Ok(Exit::Valid)
@@ -113,23 +114,23 @@ fn draft(compose_file: &Path) -> Result<String, CliError> {
 }
 
 /// Writes the files of a system, and returns what to tell the user.
-fn copy_system(entry: &Entry, folder: &Path) -> io::Result<String> {
-    entry.unpack(folder)?;
-    let mut text = created(folder, entry.file_names());
-    let file = quote(&folder.join("system.toml").to_string_lossy());
+fn copy_system(entry: &Entry, directory: &Path) -> io::Result<String> {
+    entry.unpack(directory)?;
+    let mut text = created(directory, entry.file_names());
+    let file = quote(&directory.join("system.toml").to_string_lossy());
     let _ = writeln!(text, "try it:  {} run --system {file} --check", program());
     let _ = writeln!(text, "test it: {} run --system {file} --nemesis kill", program());
     if entry.file_names().any(|name| name.starts_with("test_")) {
-        let _ = writeln!(text, "or, with the Python package: pytest {}", quote(&folder.to_string_lossy()));
+        let _ = writeln!(text, "or, with the Python package: pytest {}", quote(&directory.to_string_lossy()));
     }
     Ok(text)
 }
 
 /// Writes the files of an example, and returns what to tell the user.
-fn copy_example(example: &Example, folder: &Path) -> io::Result<String> {
+fn copy_example(example: &Example, directory: &Path) -> io::Result<String> {
     for (name, content) in example.files {
-        let path = folder.join(name);
-        fs::create_dir_all(path.parent().unwrap_or(folder))?;
+        let path = directory.join(name);
+        fs::create_dir_all(path.parent().unwrap_or(directory))?;
         let mode = if content.starts_with("#!") { 0o777 } else { 0o666 };
         OpenOptions::new()
             .write(true)
@@ -139,14 +140,14 @@ fn copy_example(example: &Example, folder: &Path) -> io::Result<String> {
             .write_all(content.as_bytes())?;
     }
 
-    let mut text = created(folder, example.files.iter().map(|(name, _)| *name));
-    let _ = writeln!(text, "try it:  cd {}", quote(&folder.to_string_lossy()));
+    let mut text = created(directory, example.files.iter().map(|(name, _)| *name));
+    let _ = writeln!(text, "try it:  cd {}", quote(&directory.to_string_lossy()));
     for command in example.commands {
         let _ = writeln!(text, "         {}", command.replace("{harness}", program()));
     }
     Ok(text)
 }
 
-fn created(folder: &Path, names: impl Iterator<Item = &'static str>) -> String {
-    format!("created {}: {}\n", folder.display(), itertools::join(names, " "))
+fn created(directory: &Path, names: impl Iterator<Item = &'static str>) -> String {
+    format!("created {}: {}\n", directory.display(), itertools::join(names, " "))
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use history::text::count;
-use report::{Finding, Folder, Synopsis, TerminalSummary, Verdict};
+use report::{Finding, RunDirectory, Synopsis, TerminalSummary, Verdict};
 use runner::results::{Counts, Untested, VirtualTime};
 use runner::{Observed, RealRun};
 
@@ -108,10 +108,12 @@ fn explain_coverage(record: &RealRun, summary: &mut TerminalSummary) {
 }
 
 fn add_pointers(record: &RealRun, summary: &mut TerminalSummary) {
-    match &record.folder {
-        Some(folder) if record.report().is_some() => summary.file_of_run("report", folder, Folder::PAGE),
-        Some(folder) if folder.join("nodes").is_dir() => {
-            summary.file_of_run("output of the nodes", folder, "nodes");
+    match &record.directory {
+        Some(directory) if record.report().is_some() => {
+            summary.file_of_run("report", directory, RunDirectory::PAGE);
+        }
+        Some(directory) if directory.join("nodes").is_dir() => {
+            summary.file_of_run("output of the nodes", directory, "nodes");
         }
         _ => {}
     }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools as _;
 use report::exit::CliError;
 use report::recheck::SavedFinding;
-use report::{Coverage, Folder, RunRecord, SavedEngine, Verdict};
+use report::{Coverage, RunDirectory, RunRecord, SavedEngine, Verdict};
 use runner::Observed;
 
 use crate::conditions;
@@ -83,12 +83,12 @@ fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(
     let visible = entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
     let (children, files): (Vec<PathBuf>, Vec<PathBuf>) =
         visible.map(fs::DirEntry::path).sorted().partition(|path| path.is_dir());
-    let has_results = Folder::results_metadata(directory).is_some();
+    let has_results = RunDirectory::results_metadata(directory).is_some();
     let is_search =
         (has_results || has("part.json")) && children.iter().any(|child| is_numbered(child, "seed-"));
     // Accept a directory that has only a summary and no runs, as left by a series or by a search that found
     // nothing.
-    let is_summary = has_results && has(Folder::PAGE) && children.is_empty() && !has("history.jsonl");
+    let is_summary = has_results && has(RunDirectory::PAGE) && children.is_empty() && !has("history.jsonl");
     if is_search || is_summary {
         return collect_search(&children, found);
     }
@@ -108,9 +108,9 @@ fn collect_search(children: &[PathBuf], found: &mut Vec<Located>) -> Result<(), 
         collect(report, 1, &mut of_search)?;
     }
     for seed in children.iter().filter(|child| is_numbered(child, "seed-")) {
-        let directory = seed.join(Folder::LATEST);
+        let directory = seed.join(RunDirectory::LATEST);
         // Skip a run without results, which was interrupted when the search stopped.
-        if Folder::results_metadata(&directory).is_none() {
+        if RunDirectory::results_metadata(&directory).is_none() {
             continue;
         }
         let is_new = |saved: &SavedFinding| of_search.iter().all(|known| known.saved.name != saved.name);
@@ -135,7 +135,7 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, CliError> {
     if has("replay.json") {
         return Ok(Some(unnamed(SavedEngine::Sim)));
     }
-    if Folder::results_metadata(directory).is_none() {
+    if RunDirectory::results_metadata(directory).is_none() {
         // Without results, this is either an interrupted run (which has `run.json`) or a bug report from an
         // earlier release. Only the bug report is usable.
         if has("run.json") || !has("case.json") {

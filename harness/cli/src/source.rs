@@ -51,14 +51,16 @@ pub(crate) struct Source {
 }
 
 /// Finds the history file in a run directory or a Jepsen test directory.
-fn history_in(folder: &Path) -> Result<PathBuf, CliError> {
+fn history_in(directory: &Path) -> Result<PathBuf, CliError> {
     let known = [HISTORY, "history.edn", "history.txt", "jepsen.log"];
     let found = known
         .iter()
         .flat_map(|name| plain_or_compressed(name))
-        .map(|name| folder.join(name))
+        .map(|name| directory.join(name))
         .find(|path| path.is_file());
-    found.ok_or_else(|| file_error(folder, format_args!("contains no history: none of {}", known.join(", "))))
+    found.ok_or_else(|| {
+        file_error(directory, format_args!("contains no history: none of {}", known.join(", ")))
+    })
 }
 
 /// Returns a file name, and then that name with the extension of each compression format.
@@ -126,10 +128,10 @@ fn is_for_porcupine(start: &[u8]) -> bool {
 impl Source {
     /// Opens a file, the history in a directory, or standard input for `-`.
     pub(crate) fn open(path: &Path, format: FormatArg, reading: SemanticsArg) -> Result<Source, CliError> {
-        let folder = path.is_dir();
-        let path = if folder { history_in(path)? } else { path.to_owned() };
+        let directory = path.is_dir();
+        let path = if directory { history_in(path)? } else { path.to_owned() };
         let recorded = plain_or_compressed(HISTORY).any(|name| path.ends_with(name)) || path.ends_with(SMALL);
-        let run = if recorded { read_run(&path, folder)? } else { None };
+        let run = if recorded { read_run(&path, directory)? } else { None };
         let from: Box<dyn BufRead> = if path == Path::new("-") {
             Box::new(BufReader::new(io::stdin()))
         } else {

@@ -9,7 +9,7 @@ use itertools::Itertools;
 use report::Output;
 use report::exit::CliError;
 use report::flag_words::changed_flags;
-use report::flags::{LONGEST, did_you_mean, seconds, writable_folder};
+use report::flags::{LONGEST, did_you_mean, seconds, writable_directory};
 use report::words::{program, quote};
 
 use crate::case::CrashCase;
@@ -78,7 +78,7 @@ impl Settings {
                 "--max-states {states}: must be between 1 and {MAX_STATES}"
             )));
         }
-        writable_folder("--out", &out)?;
+        writable_directory("--out", &out)?;
         output.reports.check()?;
 
         let reduce_for = seconds("--reduce-for", case.reduce_for, LONGEST)?;

@@ -204,8 +204,8 @@ impl<'a> Checker<'a> {
 }
 
 /// Recursively replaces the contents of each file in a directory with garbage. Symlinks are not followed.
-fn corrupt_directory(folder: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn corrupt_directory(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let kind = entry.file_type()?;
         if kind.is_dir() {

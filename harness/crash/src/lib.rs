@@ -46,7 +46,7 @@ use report::Board;
 use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::render;
-use report::{Folder, Verdict, stamp};
+use report::{RunDirectory, Verdict, stamp};
 
 pub use crate::args::CrashArgs;
 use crate::args::Settings;
@@ -115,9 +115,9 @@ fn examine(settings: &Settings, out: &Path, board: &Board, purpose: Purpose<'_>)
     };
 
     let name = format!("{}-{}", stamp(started), settings.seed);
-    let folder = Folder::begin_run(out, &settings.group(), &name)?;
-    let report = Report::new(settings, &recorded, &findings, &checker, folder.path());
-    report.save(&folder, &recorded, &findings)?;
+    let directory = RunDirectory::begin_run(out, &settings.group(), &name)?;
+    let report = Report::new(settings, &recorded, &findings, &checker, directory.path());
+    report.save(&directory, &recorded, &findings)?;
     Ok(report)
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 use report::exit::CliError;
 use report::recheck::{SavedCommand, SavedFinding, Variations};
-use report::{Board, Coverage, Folder, Outcome, Output, SavedEngine};
+use report::{Board, Coverage, Outcome, Output, RunDirectory, SavedEngine};
 use serde::{Deserialize, Serialize};
 
 use crate::args::Settings;
@@ -53,8 +53,8 @@ impl CrashCase {
 pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) -> Result<(), CliError> {
     let settings = Settings { expected_work: report.work.clone(), ..settings.clone() };
     let mut saved = unmeasured_finding(&settings)?;
-    let folder = Folder::open(report.directory())?.in_use();
-    saved.write(&folder)?;
+    let directory = RunDirectory::open(report.directory())?.in_use();
+    saved.write(&directory)?;
     let Some(budget) = settings.reduce_for else { return Ok(()) };
 
     board.phase("measuring how often it fails");
@@ -62,7 +62,7 @@ pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) 
     let recordings = Recordings::new(settings, saved.threads)?;
     // A failed measurement only gets a note, because the original failure is already confirmed.
     match saved.measure(&recordings, scratch.path(), MAX_MEASURED_RUNS, budget) {
-        Ok(()) => saved.write(&folder),
+        Ok(()) => saved.write(&directory),
         Err(error) => {
             board.line(&format!("note: the failure rate was not measured: {}", error.why()));
             Ok(())
@@ -99,8 +99,8 @@ impl Variations for Recordings {
 
     fn save(&self, number: u64, _: &Path, outcome: &mut Outcome) -> Result<(), CliError> {
         let seed = self.settings.seed.wrapping_add(number);
-        let Some(directory) = &outcome.folder else { return Ok(()) };
-        unmeasured_finding(&self.settings.with_seed(seed))?.write(&Folder::open(directory)?)
+        let Some(directory) = &outcome.directory else { return Ok(()) };
+        unmeasured_finding(&self.settings.with_seed(seed))?.write(&RunDirectory::open(directory)?)
     }
 
     /// Runs one variation at a time, because each already uses all threads for its checks.

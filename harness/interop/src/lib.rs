@@ -384,8 +384,8 @@ fn succeeds(command: &mut Command) -> bool {
 
 /// The path of a program in `PATH` that can be started.
 fn find(program: &str) -> Option<PathBuf> {
-    let folders = env::var_os("PATH")?;
-    let mut files = env::split_paths(&folders).map(|directory| directory.join(program));
+    let directories = env::var_os("PATH")?;
+    let mut files = env::split_paths(&directories).map(|directory| directory.join(program));
     files.find(|file| {
         let starts = Command::new(file).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
         starts.is_ok()

@@ -221,7 +221,7 @@ impl TestArgs {
         let bin =
             bin.ok_or_else(|| CliError::usage("--bin is missing: name the program that runs a node"))?;
         let program = Program::find(&bin, arguments)?;
-        flags::writable_folder("--out", &out)?;
+        flags::writable_directory("--out", &out)?;
         output.reports.check()?;
         if let ([name], None) = (self.nodes.as_slice(), self.node_count)
             && name.parse::<u16>().is_ok()

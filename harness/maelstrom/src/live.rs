@@ -35,13 +35,13 @@ pub(crate) struct Live<'a> {
 impl<'a> Live<'a> {
     /// Creates the log directory, and a log file for each node.
     pub(crate) fn new(
-        folder: &Path,
+        directory: &Path,
         nodes: &'a [NodeId],
         logging: Logging,
         interrupt: &'a AtomicBool,
     ) -> io::Result<Live<'a>> {
-        fs::create_dir_all(folder)?;
-        let create = |node| Ok((BufWriter::new(File::create(folder.join(format!("{node}.log")))?), 0));
+        fs::create_dir_all(directory)?;
+        let create = |node| Ok((BufWriter::new(File::create(directory.join(format!("{node}.log")))?), 0));
         let logs = nodes.iter().map(create).collect::<io::Result<_>>()?;
         let (board, phase, ops, messages, next_update) = Default::default();
         Ok(Live { board, nodes, logging, logs, error: None, interrupt, phase, ops, messages, next_update })

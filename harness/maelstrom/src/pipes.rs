@@ -60,11 +60,11 @@ enum Pipe {
 
 impl Pipes {
     /// Prepares to run `count` nodes in this working directory.
-    pub(crate) fn open(program: &Program, folder: &Path, count: usize) -> io::Result<Pipes> {
+    pub(crate) fn open(program: &Program, directory: &Path, count: usize) -> io::Result<Pipes> {
         let launch = Launch {
             program: program.path.clone(),
             arguments: program.arguments.iter().map(Into::into).collect(),
-            folder: Some(folder.to_owned()),
+            directory: Some(directory.to_owned()),
             ..Launch::default()
         };
         let supervisor = Supervisor::start().map_err(io::Error::other)?;

@@ -65,8 +65,8 @@ fn resolve_script(argument: String) -> String {
 }
 
 fn on_search_path(name: &Path) -> Option<PathBuf> {
-    let folders = std::env::var_os("PATH")?;
-    std::env::split_paths(&folders).map(|folder| folder.join(name)).find(|path| path.is_file())
+    let directories = std::env::var_os("PATH")?;
+    std::env::split_paths(&directories).map(|directory| directory.join(name)).find(|path| path.is_file())
 }
 
 /// Checks a script's shebang line. The OS would misreport a bad shebang as a missing file, or run a script

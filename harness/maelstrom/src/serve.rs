@@ -13,7 +13,7 @@ use maud::html;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use report::exit::{CliError, Exit};
 use report::page::{frame, plain_line};
-use report::{Folder, past_runs, render, signals};
+use report::{RunDirectory, past_runs, render, signals};
 use tokio::net::TcpListener;
 
 use crate::output::NODE_FILES;
@@ -84,7 +84,7 @@ fn content(store: &Path, path: &Path) -> io::Result<Response> {
     }
     // Serve files written by the nodes as plain text, so that the browser never runs scripts in them.
     let is_of_nodes = path.strip_prefix(store).unwrap_or(path).iter().any(|part| part == NODE_FILES);
-    let kind = if path.ends_with(Folder::PAGE) && !is_of_nodes { "text/html" } else { "text/plain" };
+    let kind = if path.ends_with(RunDirectory::PAGE) && !is_of_nodes { "text/html" } else { "text/plain" };
     let headers = [
         (header::CONTENT_TYPE, format!("{kind}; charset=utf-8")),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff".into()),
@@ -103,8 +103,8 @@ fn listing(store: &Path, directory: &Path) -> io::Result<String> {
     Ok(frame(TITLE, None, &name(directory), STYLE, &content))
 }
 
-fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    Ok(fs::read_dir(folder)?.flatten().map(|entry| entry.path()).sorted().collect())
+fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    Ok(fs::read_dir(directory)?.flatten().map(|entry| entry.path()).sorted().collect())
 }
 
 fn name(path: &Path) -> String {

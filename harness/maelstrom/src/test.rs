@@ -10,7 +10,7 @@ use clap::Args;
 use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::run_log::{self, RunKind};
-use report::{Folder, Output, Verdict, render, signals, stamp};
+use report::{Output, RunDirectory, Verdict, render, signals, stamp};
 use serde::{Deserialize, Serialize};
 
 use crate::case::NodeCase;
@@ -75,19 +75,21 @@ pub(crate) struct Logging {
 
 impl Test {
     /// Creates the run directory, `OUT/WORKLOAD/TIME-SEED`, and links `latest` and `current` to it.
-    pub(crate) fn create_run_directory(&self) -> Result<Folder, CliError> {
+    pub(crate) fn create_run_directory(&self) -> Result<RunDirectory, CliError> {
         let name = format!("{}-{}", stamp(SystemTime::now()), self.settings.seed);
-        let folder = Folder::begin_run(&self.out, &self.settings.workload.to_string(), &name)
+        let directory = RunDirectory::begin_run(&self.out, &self.settings.workload.to_string(), &name)
             .map_err(CliError::internal)?;
 
         // Create the symlinks that scripts written for Maelstrom expect. Ignore errors, because a concurrent
         // run may be creating the same links.
         let _ = fs::remove_file(self.out.join("current"));
         let _ = symlink("latest", self.out.join("current"));
-        let _ = fs::remove_file(folder.path().with_file_name("latest"));
-        let _ =
-            symlink(folder.path().file_name().unwrap_or_default(), folder.path().with_file_name("latest"));
-        Ok(folder)
+        let _ = fs::remove_file(directory.path().with_file_name("latest"));
+        let _ = symlink(
+            directory.path().file_name().unwrap_or_default(),
+            directory.path().with_file_name("latest"),
+        );
+        Ok(directory)
     }
 
     pub(crate) fn with_seed(&self, seed: u64) -> Test {
@@ -195,10 +197,10 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, CliEr
             render::text(&format!("{gap}{}", output::announcement(&test, &seed)))?;
         }
         let began = Instant::now();
-        let folder = test.create_run_directory()?;
+        let directory = test.create_run_directory()?;
         test.log(RunKind::Real)?;
         let planned = case.script;
-        let record = run(&test, &planned, &folder)?;
+        let record = run(&test, &planned, &directory)?;
         let mut results = crate::driver::check(&test.settings, &record, &Budget::default());
         output::grade(&test, &record, &mut results);
         if test.majority.is_some_and(|duty| !duty.suspects(&record).is_empty()) {
@@ -210,14 +212,14 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, CliEr
         let case = Case::replaying(&case.settings, &record);
         results.remarks.extend(of_seed.drawn_settings(&case));
         if matches!(results.verdict, crate::driver::Verdict::Invalid(_)) && !case.ops().is_empty() {
-            let path = CaseFile::of(&of_seed, &case).write(&folder)?;
+            let path = CaseFile::of(&of_seed, &case).write(&directory)?;
             results.remarks.push(format!(
                 "to reduce this run, add `--replay {path} --shrink`; that is much faster without --real-time"
             ));
         }
-        let report = last.insert(output::conclude(&test, &folder, &planned, &record, results)?);
+        let report = last.insert(output::conclude(&test, &directory, &planned, &record, results)?);
         if let Some(signature) = &report.signature {
-            seeds::save_finding(&of_seed, signature, &report.record.coverage, &folder, true)?;
+            seeds::save_finding(&of_seed, signature, &report.record.coverage, &directory, true)?;
         }
         cases.push(TestCase::from_record(&report.record, began.elapsed()));
         if !json {
@@ -241,11 +243,11 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, CliEr
     Ok(report.record.verdict.into())
 }
 
-fn run(test: &Test, script: &Script, folder: &Folder) -> Result<Record, CliError> {
+fn run(test: &Test, script: &Script, directory: &RunDirectory) -> Result<Record, CliError> {
     let Test { settings, program, logging, .. } = test;
-    let logs = folder.file("node-logs");
-    let files = folder.file(output::NODE_FILES);
-    let unwritable = |error| CliError::internal(format_args!("{}: {error}", folder.path().display()));
+    let logs = directory.file("node-logs");
+    let files = directory.file(output::NODE_FILES);
+    let unwritable = |error| CliError::internal(format_args!("{}: {error}", directory.path().display()));
     fs::create_dir(&files).map_err(unwritable)?;
     let mut live =
         Live::new(&logs, &settings.nodes, *logging, signals::stop_on_signal()).map_err(unwritable)?;

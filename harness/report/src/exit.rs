@@ -12,7 +12,7 @@ use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use crate::{FolderError, RecordError, Verdict, render};
+use crate::{DirectoryError, RecordError, Verdict, render};
 
 /// The exit code if the harness or the machine failed.
 pub const INTERNAL: u8 = 255;
@@ -123,8 +123,8 @@ impl From<RecordError> for CliError {
     }
 }
 
-impl From<FolderError> for CliError {
-    fn from(error: FolderError) -> CliError {
+impl From<DirectoryError> for CliError {
+    fn from(error: DirectoryError) -> CliError {
         if error.is_user_error { CliError::usage(error) } else { CliError::internal(error) }
     }
 }

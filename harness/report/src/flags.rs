@@ -68,9 +68,10 @@ pub fn seconds(flag: &str, value: f64, most: Duration) -> Result<Duration, CliEr
 }
 
 /// Checks that a directory exists or can be created, and is writable. Call this before a long run starts.
-pub fn writable_folder(flag: &str, folder: &Path) -> Result<(), CliError> {
-    let usage_error = |why: &dyn Display| CliError::usage(format_args!("{flag} {}: {why}", folder.display()));
-    let absolute = std::path::absolute(folder).map_err(|error| usage_error(&error))?;
+pub fn writable_directory(flag: &str, directory: &Path) -> Result<(), CliError> {
+    let usage_error =
+        |why: &dyn Display| CliError::usage(format_args!("{flag} {}: {why}", directory.display()));
+    let absolute = std::path::absolute(directory).map_err(|error| usage_error(&error))?;
     let there = absolute.ancestors().find(|part| part.exists()).unwrap_or(&absolute);
     if !there.is_dir() {
         return Err(usage_error(&format_args!("{} is not a directory", there.display())));
@@ -98,8 +99,10 @@ pub fn writable_file(flag: &str, file: &Path) -> Result<(), CliError> {
     }
     let absolute = std::path::absolute(file).map_err(|error| usage_error(&error))?;
     match absolute.parent() {
-        Some(folder) if folder.is_dir() => writable_folder(flag, folder),
-        Some(folder) => Err(usage_error(&format_args!("the directory {} does not exist", folder.display()))),
+        Some(directory) if directory.is_dir() => writable_directory(flag, directory),
+        Some(directory) => {
+            Err(usage_error(&format_args!("the directory {} does not exist", directory.display())))
+        }
         None => Err(usage_error(&"not a file")),
     }
 }
@@ -160,17 +163,17 @@ mod tests {
 
     #[test]
     fn write_checks_find_problems_and_leave_no_files() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
-        assert!(writable_folder("--out", &path("a/b/c")).is_ok());
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        assert!(writable_directory("--out", &path("a/b/c")).is_ok());
         assert!(writable_file("--junit", &path("junit.xml")).is_ok());
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
         fs::write(path("file"), "kept").unwrap();
         assert!(writable_file("--junit", &path("file")).is_err());
         assert_eq!(fs::read_to_string(path("file")).unwrap(), "kept");
-        assert!(writable_file("--junit", folder.path()).is_err());
+        assert!(writable_file("--junit", directory.path()).is_err());
         assert!(writable_file("--junit", &path("no/such.xml")).is_err());
-        assert!(writable_folder("--out", &path("file/x")).is_err());
-        assert!(writable_folder("--out", Path::new("/proc/x")).is_err());
+        assert!(writable_directory("--out", &path("file/x")).is_err());
+        assert!(writable_directory("--out", Path::new("/proc/x")).is_err());
     }
 }

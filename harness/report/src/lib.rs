@@ -3,8 +3,8 @@
 //! An *engine* executes tests. There are engines for real processes, the simulator, Maelstrom node programs
 //! and `harness crash`. This crate doesn't depend on any of them.
 //!
-//! - A [`RunRecord`] describes a run, and a [`Folder`] holds its files. The [`Rule`] turns the outcomes of
-//!   many runs into a [`Verdict`].
+//! - A [`RunRecord`] describes a run, and a [`RunDirectory`] holds its files. The [`Rule`] turns the outcomes
+//!   of many runs into a [`Verdict`].
 //! - [`flags`] defines the flags that all engines share.
 //! - [`series`] runs an engine on many seeds and summarizes the results. The seeds can be split across
 //!   processes or machines.
@@ -50,5 +50,5 @@ pub use crate::results::requests::{RequestTable, RequestTotals};
 pub use crate::results::rule::{Doubt, ENOUGH_RUNS_FOR_NAMED_KINDS, Rule};
 pub use crate::results::totals::{Example, Group, Inconclusive, Tally, Totals};
 pub use crate::results::verdict::Verdict;
-pub use crate::run_directory::{Folder, FolderError, stamp};
+pub use crate::run_directory::{DirectoryError, RunDirectory, stamp};
 pub use crate::scratch::Scratch;

@@ -13,7 +13,7 @@ use serde::{Serialize, Serializer};
 
 /// A run directory.
 #[derive(Clone, Debug)]
-pub struct Folder {
+pub struct RunDirectory {
     /// The absolute path.
     path: PathBuf,
     /// A file lock that tells `harness runs` and `harness clean` that the run is in progress. It is released
@@ -24,7 +24,7 @@ pub struct Folder {
 /// An error writing a run directory or one of its files.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {source}", path.display())]
-pub struct FolderError {
+pub struct DirectoryError {
     /// The path of the directory or file.
     pub path: PathBuf,
     /// The cause.
@@ -34,7 +34,7 @@ pub struct FolderError {
     pub is_user_error: bool,
 }
 
-impl Folder {
+impl RunDirectory {
     /// The file name of the HTML report.
     pub const PAGE: &str = "report.html";
     /// The link in the output directory to the newest run.
@@ -44,7 +44,7 @@ impl Folder {
 
     /// Creates an output directory with a `.gitignore`. An existing directory is left alone, because it may
     /// be the user's.
-    pub fn create_output(out: &Path) -> Result<(), FolderError> {
+    pub fn create_output(out: &Path) -> Result<(), DirectoryError> {
         if out.exists() {
             return Ok(());
         }
@@ -55,42 +55,42 @@ impl Folder {
     }
 
     /// Creates the directory of a run, marks it as in progress, and links `latest` to it.
-    pub fn begin_run(out: &Path, group: &str, name: &str) -> Result<Folder, FolderError> {
-        Folder::begin(out, group, name, Folder::LATEST)
+    pub fn begin_run(out: &Path, group: &str, name: &str) -> Result<RunDirectory, DirectoryError> {
+        RunDirectory::begin(out, group, name, RunDirectory::LATEST)
     }
 
     /// Creates the directory of a search, marks it as in progress, and links `latest-search` to it.
-    pub fn begin_search(out: &Path) -> Result<Folder, FolderError> {
-        Folder::begin(out, "searches", &stamp(SystemTime::now()), Folder::LATEST_SEARCH)
+    pub fn begin_search(out: &Path) -> Result<RunDirectory, DirectoryError> {
+        RunDirectory::begin(out, "searches", &stamp(SystemTime::now()), RunDirectory::LATEST_SEARCH)
     }
 
-    fn begin(out: &Path, group: &str, name: &str, link: &str) -> Result<Folder, FolderError> {
-        Folder::create_output(out)?;
-        let mut folder = Folder::create(&out.join(group), name)?;
+    fn begin(out: &Path, group: &str, name: &str, link: &str) -> Result<RunDirectory, DirectoryError> {
+        RunDirectory::create_output(out)?;
+        let mut directory = RunDirectory::create(&out.join(group), name)?;
         // Ignore a locking error, because some filesystems have no locks and a run doesn't need one.
-        let lock = File::open(&folder.path).and_then(|file| file.lock().map(|()| file));
-        folder.lock = lock.ok().map(Arc::new);
-        folder.link_as(out, link)?;
-        Ok(folder)
+        let lock = File::open(&directory.path).and_then(|file| file.lock().map(|()| file));
+        directory.lock = lock.ok().map(Arc::new);
+        directory.link_as(out, link)?;
+        Ok(directory)
     }
 
     /// Creates the directory of a run and links `latest` to it, without a lock or a `.gitignore`.
-    pub fn of_run(out: &Path, group: &str, name: &str) -> Result<Folder, FolderError> {
-        let folder = Folder::create(&out.join(group), name)?;
-        folder.link_as(out, Folder::LATEST)?;
-        Ok(folder)
+    pub fn of_run(out: &Path, group: &str, name: &str) -> Result<RunDirectory, DirectoryError> {
+        let directory = RunDirectory::create(&out.join(group), name)?;
+        directory.link_as(out, RunDirectory::LATEST)?;
+        Ok(directory)
     }
 
     /// Locks an existing run directory until the last clone is dropped, so that `harness clean` keeps it.
     /// Takes no lock if another process holds it.
     #[must_use]
-    pub fn in_use(mut self) -> Folder {
+    pub fn in_use(mut self) -> RunDirectory {
         self.lock = File::open(&self.path).ok().filter(|file| file.try_lock().is_ok()).map(Arc::new);
         self
     }
 
     /// Points the link `out/name` at this directory, and replaces an old link atomically.
-    pub fn link_as(&self, out: &Path, name: &str) -> Result<(), FolderError> {
+    pub fn link_as(&self, out: &Path, name: &str) -> Result<(), DirectoryError> {
         let out = fs::canonicalize(out).map_err(directory_error(out))?;
         let target = self.path.strip_prefix(&out).unwrap_or(&self.path);
         let link = out.join(name);
@@ -104,7 +104,7 @@ impl Folder {
     }
 
     /// Creates `parent/name`, or `name.2` and so on if that exists.
-    pub fn create(parent: &Path, name: &str) -> Result<Folder, FolderError> {
+    pub fn create(parent: &Path, name: &str) -> Result<RunDirectory, DirectoryError> {
         fs::create_dir_all(parent).map_err(directory_error(parent))?;
         let mut path = parent.join(name);
         for number in 2_u64.. {
@@ -116,12 +116,12 @@ impl Folder {
                 Err(error) => return Err(directory_error(&path)(error)),
             }
         }
-        Folder::open(&path)
+        RunDirectory::open(&path)
     }
 
     /// Opens an existing directory.
-    pub fn open(path: &Path) -> Result<Folder, FolderError> {
-        Ok(Folder { path: fs::canonicalize(path).map_err(directory_error(path))?, lock: None })
+    pub fn open(path: &Path) -> Result<RunDirectory, DirectoryError> {
+        Ok(RunDirectory { path: fs::canonicalize(path).map_err(directory_error(path))?, lock: None })
     }
 
     /// Returns the directory's absolute path.
@@ -135,13 +135,13 @@ impl Folder {
     }
 
     /// Creates a file in the directory. Fails if the file exists.
-    pub fn create_file(&self, name: &str) -> Result<File, FolderError> {
+    pub fn create_file(&self, name: &str) -> Result<File, DirectoryError> {
         let path = self.file(name);
         File::create_new(&path).map_err(file_error(&path))
     }
 
     /// Replaces a file atomically: a reader finds the old or the new content, never a part.
-    pub fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<(), FolderError> {
+    pub fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<(), DirectoryError> {
         let path = self.file(name);
         let temporary = path.with_added_extension("new");
         fs::write(&temporary, content).map_err(file_error(&temporary))?;
@@ -149,7 +149,7 @@ impl Folder {
     }
 
     /// Writes a file as indented JSON.
-    pub fn write_json(&self, name: &str, content: &impl Serialize) -> Result<(), FolderError> {
+    pub fn write_json(&self, name: &str, content: &impl Serialize) -> Result<(), DirectoryError> {
         let json = serde_json::to_string_pretty(content).map_err(io::Error::from);
         self.write(name, json.map_err(file_error(&self.file(name)))? + "\n")
     }
@@ -161,12 +161,12 @@ pub(crate) fn lossy_path<S: Serializer>(path: &Option<PathBuf>, serializer: S) -
     path.as_deref().map(Path::to_string_lossy).serialize(serializer)
 }
 
-fn directory_error(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
-    move |source| FolderError { path: path.to_owned(), source, is_user_error: true }
+fn directory_error(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
+    move |source| DirectoryError { path: path.to_owned(), source, is_user_error: true }
 }
 
-fn file_error(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
-    move |source| FolderError { path: path.to_owned(), source, is_user_error: false }
+fn file_error(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
+    move |source| DirectoryError { path: path.to_owned(), source, is_user_error: false }
 }
 
 /// Formats a UTC timestamp for a directory name, such as `20261122T235803`.

@@ -20,18 +20,18 @@ impl Scratch {
     /// Creates a directory in `parent` whose name starts with `prefix`.
     pub fn create(parent: &Path, prefix: &str) -> io::Result<Scratch> {
         let private = fs::Permissions::from_mode(0o700);
-        let folder = tempfile::Builder::new().prefix(prefix).permissions(private).tempdir_in(parent)?;
+        let directory = tempfile::Builder::new().prefix(prefix).permissions(private).tempdir_in(parent)?;
 
         // Run the cleaner in its own process group, so that Ctrl-C doesn't kill it.
         let cleaner = Command::new("/bin/sh")
             .args(["-c", CLEANER, "cleaner"])
-            .arg(folder.path())
+            .arg(directory.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .process_group(0)
             .spawn()?;
-        Ok(Scratch { path: folder.keep(), cleaner })
+        Ok(Scratch { path: directory.keep(), cleaner })
     }
 
     /// Returns the path of the directory.

@@ -119,8 +119,8 @@ pub enum Error {
     },
 }
 
-impl From<report::FolderError> for Error {
-    fn from(report::FolderError { path, source, is_user_error, .. }: report::FolderError) -> Error {
+impl From<report::DirectoryError> for Error {
+    fn from(report::DirectoryError { path, source, is_user_error, .. }: report::DirectoryError) -> Error {
         if is_user_error { Error::Out { path, source } } else { Error::File { path, source } }
     }
 }

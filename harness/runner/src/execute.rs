@@ -34,15 +34,15 @@ use report::run_log::RunKind;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::cleanup::Cleanup;
-use crate::cluster::places::traced::{Inspection, RUN_FOLDER, Request};
+use crate::cluster::places::traced::{Inspection, RUN_DIRECTORY, Request};
 use crate::cluster::plan::Plan;
 use crate::cluster::start::log;
+use crate::directory::{PrivacyGuard, RealRunDirectory, protect_files};
 use crate::error::Error;
 use crate::execution::outcome::Outcome;
 use crate::execution::phases::Run;
 use crate::execution::progress::Progress;
 use crate::execution::resources::reserve;
-use crate::folder::{Folder, PrivacyGuard, protect_files};
 use crate::logs::Growth;
 use crate::paths::is_file;
 use crate::registry;
@@ -72,52 +72,53 @@ async fn start(
 
     // Create the run directory and the cleanup list.
     let lasting_path = OnceLock::new();
-    let create_folder = |started| {
-        let folder = plan.create_folder(started)?;
-        lasting_path.get_or_init(|| folder.path().to_owned());
-        Ok::<_, Error>(folder)
+    let create_directory = |started| {
+        let directory = plan.create_directory(started)?;
+        lasting_path.get_or_init(|| directory.path().to_owned());
+        Ok::<_, Error>(directory)
     };
     let is_in_machine = plan.place.has_own_machine();
-    let folder = if is_in_machine { begin_in_machine(plan)? } else { create_folder(SystemTime::now())? };
-    let cleanup = Cleanup::new(folder.clone(), registry::client, Arc::clone(&plan.layout.secrets));
-    let privacy_guard = (!is_in_machine).then(|| PrivacyGuard::start(folder.path())).transpose();
+    let directory =
+        if is_in_machine { begin_in_machine(plan)? } else { create_directory(SystemTime::now())? };
+    let cleanup = Cleanup::new(directory.clone(), registry::client, Arc::clone(&plan.layout.secrets));
+    let privacy_guard = (!is_in_machine).then(|| PrivacyGuard::start(directory.path())).transpose();
     let privacy_guard =
         privacy_guard.map_err(|source| Error::Machine { what: "a helper process", source })?;
     // In virtual time, the parent process saves the case instead, so that the case file's formatting can't
     // affect the deterministic run.
     if !is_in_machine {
         if let Some(case) = &plan.output.case_file {
-            folder.write("case.json", case)?;
+            directory.write("case.json", case)?;
         }
-        save_system_file(plan, &folder)?;
-        progress.begun(plan.seed, folder.path());
+        save_system_file(plan, &directory)?;
+        progress.begun(plan.seed, directory.path());
     }
-    let run = Run::new(plan.clone(), folder.clone(), cleanup.clone(), progress, cancel);
+    let run = Run::new(plan.clone(), directory.clone(), cleanup.clone(), progress, cancel);
     let whole = async {
         let outcome = Box::pin(run.run_phases()).await;
         let outcome =
             outcome.map_err(|error| error.redacted(&|text| plan.layout.secrets.concealed_message(text)));
-        reserve::release(&folder.file("history.jsonl"));
-        folder.write_deferred();
+        reserve::release(&directory.file("history.jsonl"));
+        directory.write_deferred();
         plan.layout.output.finish();
-        let output = output_of_nodes(plan, &folder);
-        let (outcome, folder) = if is_in_machine {
-            let (outcome, lasting) = leave_machine(outcome, &folder, create_folder)?;
+        let output = output_of_nodes(plan, &directory);
+        let (outcome, directory) = if is_in_machine {
+            let (outcome, lasting) = leave_machine(outcome, &directory, create_directory)?;
             save_system_file(plan, &lasting)?;
             (outcome, lasting)
         } else {
-            (outcome?, folder.clone())
+            (outcome?, directory.clone())
         };
         // Add any overtime, such as waits for failovers, to the time limit of the replay commands. The
         // recorded schedule includes those waits.
         let overtime = Duration::from_secs_f64(outcome.recorder.overtime().as_secs_f64().ceil());
-        let commands = commands::of_run(plan, plan.load.time_limit + overtime, folder.path());
+        let commands = commands::of_run(plan, plan.load.time_limit + overtime, directory.path());
         let mut case_file = plan.output.case_file.clone();
         // A run in virtual time is deterministic, so its replay makes the same retries anyway.
         if !is_in_machine && let Some(case_file) = &mut case_file {
-            outcome.ending.played.retries.save_in_case(case_file, &folder);
+            outcome.ending.played.retries.save_in_case(case_file, &directory);
         }
-        conclude(outcome, &output, plan, &folder, case_file.as_deref(), commands)
+        conclude(outcome, &output, plan, &directory, case_file.as_deref(), commands)
     };
     let ended = AssertUnwindSafe(whole).catch_unwind().await;
     let ended = ended.map(|result| match result {
@@ -152,43 +153,43 @@ async fn start(
     }
 }
 
-fn save_system_file(plan: &Plan, folder: &Folder) -> Result<(), Error> {
+fn save_system_file(plan: &Plan, directory: &RealRunDirectory) -> Result<(), Error> {
     if !is_file(plan.source()) {
         return Ok(());
     }
-    saved_file::save(Path::new(plan.source()), &plan.layout.secrets, folder)
+    saved_file::save(Path::new(plan.source()), &plan.layout.secrets, directory)
 }
 
 /// Begins a run in virtual time, and returns the temporary run directory that is used under the tracer.
-fn begin_in_machine(plan: &Plan) -> Result<Folder, Error> {
+fn begin_in_machine(plan: &Plan) -> Result<RealRunDirectory, Error> {
     if !is_in_virtual_time() {
         return Err(Error::Plan("a run in virtual time must be made inside a machine".to_owned()));
     }
     log(RunKind::Virtual, plan)?;
     Request::Begin.send::<()>().map_err(machine_failed)?;
-    let [files, group, name] = RUN_FOLDER;
-    Folder::named(Path::new(files), group, name)
+    let [files, group, name] = RUN_DIRECTORY;
+    RealRunDirectory::named(Path::new(files), group, name)
 }
 
 /// Copies the temporary directory of a virtual-time run to a permanent run directory. Call this only after
 /// the deterministic part of the run.
 fn leave_machine(
     outcome: Result<Outcome, Error>,
-    folder: &Folder,
-    create_folder: impl FnOnce(SystemTime) -> Result<Folder, Error>,
-) -> Result<(Outcome, Folder), Error> {
+    directory: &RealRunDirectory,
+    create_directory: impl FnOnce(SystemTime) -> Result<RealRunDirectory, Error>,
+) -> Result<(Outcome, RealRunDirectory), Error> {
     let inspection: Inspection = Request::Inspect.send().map_err(machine_failed)?;
     let gaps = inspection.note_on_gaps().map_or_default(|note| format!("; {note}"));
     let Inspection { started, obstacle, suspected_hang, .. } = inspection;
     let obstacle = obstacle.or(suspected_hang);
-    let lasting = create_folder(started)?.filled_from(folder)?;
+    let lasting = create_directory(started)?.filled_from(directory)?;
     let explain = |error: Error| {
         // Report a startup crash as in real time, unless a feature that the tracer doesn't support may have
         // caused it.
         if obstacle.is_none() && error.is_crash_at_startup() {
-            return error.moved(folder.path(), lasting.path());
+            return error.moved(directory.path(), lasting.path());
         }
-        let [old, new] = [folder, &lasting].map(|folder| folder.path().display().to_string());
+        let [old, new] = [directory, &lasting].map(|directory| directory.path().display().to_string());
         let is_of_system = obstacle.is_some() || !matches!(error, Error::Plan(_));
         let gaps = if is_of_system { &*gaps } else { "" };
         let explained = Error::Plan(obstacle.unwrap_or_else(|| error.to_string().replace(&old, &new) + gaps));
@@ -202,8 +203,8 @@ fn machine_failed(source: io::Error) -> Error {
 }
 
 /// Returns the standard output and standard error of each node.
-fn output_of_nodes(plan: &Plan, folder: &Folder) -> Vec<Growth> {
+fn output_of_nodes(plan: &Plan, directory: &RealRunDirectory) -> Vec<Growth> {
     let Layout { roles, output, .. } = &plan.layout;
-    let of_node = |node| folder.output_of(node).map(|path| Growth::new(node, output.transcript(&path)));
+    let of_node = |node| directory.output_of(node).map(|path| Growth::new(node, output.transcript(&path)));
     roles.nodes().into_iter().flat_map(of_node).collect()
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use crate::cluster::cleanup::{Cleanup, Item};
 use crate::containers::removal;
+use crate::directory::RealRunDirectory;
 use crate::error::Error;
-use crate::folder::Folder;
 use crate::registry;
 
 /// Heals the faults and removes the data that a run left behind. Calls `tell` with a line for each item, and
@@ -19,8 +19,8 @@ use crate::registry;
 ///
 /// # Errors
 /// Fails if the directory doesn't belong to a run that has ended, or if the cleanup is incomplete.
-pub async fn heal(run_folder: &Path, tell: &(dyn Fn(&str) + Sync)) -> Result<(), Error> {
-    let cleanup = Cleanup::read(Folder::open(run_folder)?, registry::client)?;
+pub async fn heal(run_directory: &Path, tell: &(dyn Fn(&str) + Sync)) -> Result<(), Error> {
+    let cleanup = Cleanup::read(RealRunDirectory::open(run_directory)?, registry::client)?;
     if cleanup.is_empty() {
         tell("this run left nothing to heal or remove");
     }
@@ -42,7 +42,7 @@ pub async fn heal(run_folder: &Path, tell: &(dyn Fn(&str) + Sync)) -> Result<(),
 /// A run with containers starts this program again as a guard, which removes the containers if the run is
 /// killed.
 pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
-    let [name, socket, label, run_folder] = arguments else { return None };
+    let [name, socket, label, run_directory] = arguments else { return None };
     if name != removal::GUARD {
         return None;
     }
@@ -51,8 +51,8 @@ pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
         return Some(ExitCode::FAILURE);
     }
     // Remove the containers from `cleanup.json`, so that later runs don't ask the user to clean them up.
-    let cleanup =
-        Folder::open(run_folder.as_ref()).and_then(|folder| Cleanup::read(folder, registry::client));
+    let cleanup = RealRunDirectory::open(run_directory.as_ref())
+        .and_then(|directory| Cleanup::read(directory, registry::client));
     let _ = cleanup.and_then(|cleanup| cleanup.remove(&Item::Containers { socket: socket.into(), label }));
     Some(ExitCode::SUCCESS)
 }

@@ -8,7 +8,7 @@
 //! bottom up:
 //!
 //! * `capture` receives the output of programs and redacts it. `settings` holds the options of a run,
-//!   [`folder`] manages its files, and `logs` merges and searches the nodes' output.
+//!   [`directory`] manages its files, and `logs` merges and searches the nodes' output.
 //! * [`cluster`] starts, kills and connects nodes. Faults act on the cluster through this module. It also
 //!   defines the [`Plan`], and the interfaces for a system and a protocol. A protocol's client sends each
 //!   operation once, and records `fail` only if the error proves that the operation had no effect.
@@ -33,10 +33,10 @@ pub mod clients;
 pub mod cluster;
 mod connection;
 mod containers;
+pub mod directory;
 mod error;
 mod execute;
 mod execution;
-pub mod folder;
 mod heal;
 mod logs;
 mod paths;

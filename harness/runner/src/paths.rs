@@ -16,8 +16,8 @@ pub(crate) fn find_program_of(program: &Path) -> PathBuf {
 
 /// Searches `PATH` for an executable with this name.
 fn find_program(name: &str) -> Option<PathBuf> {
-    let folders = env::var_os("PATH")?;
-    env::split_paths(&folders).map(|folder| folder.join(name)).find(|path| is_program(path))
+    let directories = env::var_os("PATH")?;
+    env::split_paths(&directories).map(|directory| directory.join(name)).find(|path| is_program(path))
 }
 
 pub(crate) fn is_program(path: &Path) -> bool {

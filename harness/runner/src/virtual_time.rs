@@ -25,9 +25,9 @@ use virtual_time::{Cluster, Cut, Disks, End, OneCore, Process, Program, Stopped,
 
 use crate::cluster::disks::damage::{Damage, choose_pattern};
 use crate::cluster::disks::traced::DiskRequest;
-use crate::cluster::places::traced::{Inspection, REQUEST, RUN_FOLDER, Request};
+use crate::cluster::places::traced::{Inspection, REQUEST, RUN_DIRECTORY, Request};
 use crate::cluster::plan::Plan;
-use crate::folder::{copy_without_data, protect_files};
+use crate::directory::{copy_without_data, protect_files};
 use crate::settings::options::MOST_NODES;
 
 /// `start_afresh` advances the virtual clock to a multiple of this interval, so that the run's start time
@@ -79,12 +79,12 @@ impl Machine {
     }
 
     /// Returns the directory to which the history and logs are copied if the run is aborted.
-    pub fn rescue_folder(&self) -> &Path {
+    pub fn rescue_directory(&self) -> &Path {
         &self.rescue
     }
 
     /// Returns a copy that saves the files of an aborted run to a different
-    /// [directory](Machine::rescue_folder).
+    /// [directory](Machine::rescue_directory).
     #[must_use]
     pub fn rescuing_to(&self, rescue: PathBuf) -> Machine {
         Machine { rescue, ..*self }
@@ -154,7 +154,7 @@ impl Machine {
     /// Copies the history and the nodes' output of an aborted run to the `rescue` directory. Does nothing if
     /// the run hasn't started.
     fn rescue_files(&self) {
-        let run = PathBuf::from_iter(RUN_FOLDER);
+        let run = PathBuf::from_iter(RUN_DIRECTORY);
         if run.exists() {
             drop(copy_without_data(&run, &self.rescue));
             // Make the files private that the run had no chance to redact.
@@ -246,6 +246,6 @@ mod tests {
     #[test]
     fn places_agree_with_the_tracer() {
         assert_eq!(nemesis_net::process::VIRTUAL_HOST, virtual_time::HOST_VARIABLE);
-        assert_eq!(super::RUN_FOLDER[0], virtual_time::FILES);
+        assert_eq!(super::RUN_DIRECTORY[0], virtual_time::FILES);
     }
 }

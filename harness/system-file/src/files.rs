@@ -23,7 +23,7 @@ impl CommandLine {
 #[derive(Clone, Debug)]
 pub enum Files {
     /// Files in a user's directory.
-    Folder(PathBuf),
+    Directory(PathBuf),
     /// Files that are embedded in the binary.
     BuiltIn {
         /// The name of the system.
@@ -37,7 +37,9 @@ impl Files {
     /// Reads the file with this name.
     pub fn read(&self, name: &str) -> io::Result<String> {
         match self {
-            Files::Folder(folder) => history::read_text(&folder.join(name)).map_err(io::Error::other),
+            Files::Directory(directory) => {
+                history::read_text(&directory.join(name)).map_err(io::Error::other)
+            }
             Files::BuiltIn { texts, .. } => {
                 let (_, text) =
                     texts.iter().find(|(other, _)| *other == name).ok_or(io::ErrorKind::NotFound)?;
@@ -49,24 +51,24 @@ impl Files {
     /// Resolves a path relative to the system file. For built-in files, returns the path unchanged.
     pub(crate) fn resolve(&self, path: &str) -> String {
         match self {
-            Files::Folder(folder) => folder.join(path).to_string_lossy().into_owned(),
+            Files::Directory(directory) => directory.join(path).to_string_lossy().into_owned(),
             Files::BuiltIn { .. } => path.to_owned(),
         }
     }
 
     /// Returns the directory that holds the files. Built-in files are unpacked under the run directory `run`.
-    pub fn folder(&self, run: &Path) -> PathBuf {
+    pub fn directory(&self, run: &Path) -> PathBuf {
         match self {
-            Files::Folder(folder) => folder.clone(),
+            Files::Directory(directory) => directory.clone(),
             Files::BuiltIn { name, .. } => run.join("systems").join(name),
         }
     }
 
     /// True if commands run in the directory of these files. A built-in system that has only `system.toml`
     /// runs in the user's working directory instead, so that relative paths in `--set` work as expected.
-    pub fn needs_folder(&self) -> bool {
+    pub fn needs_directory(&self) -> bool {
         match self {
-            Files::Folder(_) => true,
+            Files::Directory(_) => true,
             Files::BuiltIn { texts, .. } => texts.len() > 1,
         }
     }

@@ -47,7 +47,7 @@ pub(crate) fn has_entries(state: &State, name: &Name) -> bool {
 /// The entries of a directory, with `.` and `..`.
 pub(crate) fn list(state: &State, directory: Inode) -> Listing {
     let parent = state.files.node(directory).name.as_ref().map_or(Inode::ROOT, |(parent, _)| *parent);
-    let mut listing = vec![(".".into(), directory, Kind::Folder), ("..".into(), parent, Kind::Folder)];
+    let mut listing = vec![(".".into(), directory, Kind::Directory), ("..".into(), parent, Kind::Directory)];
     for (name, inode) in state.files.entries(directory) {
         listing.push((name.clone(), *inode, state.files.node(*inode).kind));
     }

@@ -241,12 +241,12 @@ impl Filesystem for Mount {
         Ok(())
     }
 
-    fn lookup(&self, request: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEntry) {
+    fn lookup(&self, request: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let mut state = state_or_fail!(self, request, reply);
         if name.len() > MAX_NAME {
             return reply.error(fuser::Errno::ENAMETOOLONG);
         }
-        let attributes = match state.files.find(&named(folder, name)) {
+        let attributes = match state.files.find(&named(directory, name)) {
             Some(inode) => self.introduce(&mut state, inode),
             // Inode 0 lets the kernel remember that the name does not exist.
             None => FileAttr { ino: INodeNo(0), ..self.attributes(&state, Inode::ROOT) },
@@ -309,7 +309,7 @@ impl Filesystem for Mount {
     fn mknod(
         &self,
         request: &Request,
-        folder: INodeNo,
+        directory: INodeNo,
         name: &OsStr,
         kind: FileType,
         mode: Mode,
@@ -325,13 +325,13 @@ impl Filesystem for Mount {
             FileType::NamedPipe => Kind::Fifo,
             _ => return reply.error(fuser::Errno::EPERM),
         };
-        self.make(request, named(folder, name), kind, mode, &[], reply);
+        self.make(request, named(directory, name), kind, mode, &[], reply);
     }
 
     fn mkdir(
         &self,
         request: &Request,
-        folder: INodeNo,
+        directory: INodeNo,
         name: &OsStr,
         mode: Mode,
         _umask: Mode,
@@ -339,13 +339,13 @@ impl Filesystem for Mount {
         _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        self.make(request, named(folder, name), Kind::Folder, mode, &[], reply);
+        self.make(request, named(directory, name), Kind::Directory, mode, &[], reply);
     }
 
     fn symlink(
         &self,
         request: &Request,
-        folder: INodeNo,
+        directory: INodeNo,
         name: &OsStr,
         target: &Path,
         _: Owner,
@@ -353,13 +353,13 @@ impl Filesystem for Mount {
         reply: ReplyEntry,
     ) {
         let mode = Mode::from_bits_truncate(0o777);
-        self.make(request, named(folder, name), Kind::Symlink, mode, target.as_os_str().as_bytes(), reply);
+        self.make(request, named(directory, name), Kind::Symlink, mode, target.as_os_str().as_bytes(), reply);
     }
 
     fn create(
         &self,
         request: &Request,
-        folder: INodeNo,
+        directory: INodeNo,
         name: &OsStr,
         mode: Mode,
         _umask: Mode,
@@ -369,7 +369,7 @@ impl Filesystem for Mount {
         _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
-        self.make_and_open(request, Some(named(folder, name)), mode, reply);
+        self.make_and_open(request, Some(named(directory, name)), mode, reply);
     }
 
     fn tmpfile(
@@ -387,33 +387,33 @@ impl Filesystem for Mount {
         self.make_and_open(request, None, mode, reply);
     }
 
-    fn link(&self, request: &Request, inode: INodeNo, folder: INodeNo, name: &OsStr, reply: ReplyEntry) {
+    fn link(&self, request: &Request, inode: INodeNo, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let mut state = state_or_fail!(self, request, reply);
-        state.apply(&Op::Link(Inode(inode.0), named(folder, name)));
+        state.apply(&Op::Link(Inode(inode.0), named(directory, name)));
         reply.entry(&CACHE_TIME, &self.introduce(&mut state, Inode(inode.0)), Generation(0));
     }
 
-    fn unlink(&self, request: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.remove(request, named(folder, name), reply);
+    fn unlink(&self, request: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.remove(request, named(directory, name), reply);
     }
 
-    fn rmdir(&self, request: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.remove(request, named(folder, name), reply);
+    fn rmdir(&self, request: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.remove(request, named(directory, name), reply);
     }
 
     fn rename(
         &self,
         request: &Request,
-        folder: INodeNo,
+        directory: INodeNo,
         name: &OsStr,
-        new_folder: INodeNo,
+        new_directory: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
         _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let mut state = state_or_fail!(self, request, reply);
-        let (from, to) = (named(folder, name), named(new_folder, new_name));
+        let (from, to) = (named(directory, name), named(new_directory, new_name));
         let op = if flags.contains(RenameFlags::RENAME_WHITEOUT) {
             return reply.error(fuser::Errno::EINVAL);
         } else if flags.contains(RenameFlags::RENAME_EXCHANGE) {
@@ -589,8 +589,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn named(folder: INodeNo, name: &OsStr) -> Name {
-    (Inode(folder.0), name.to_owned())
+fn named(directory: INodeNo, name: &OsStr) -> Name {
+    (Inode(directory.0), name.to_owned())
 }
 
 fn answer(reply: ReplyEmpty, result: Result<(), Errno>) {
@@ -607,7 +607,7 @@ fn errno(error: Errno) -> fuser::Errno {
 fn file_type(kind: Kind) -> FileType {
     match kind {
         Kind::File => FileType::RegularFile,
-        Kind::Folder => FileType::Directory,
+        Kind::Directory => FileType::Directory,
         Kind::Symlink => FileType::Symlink,
         Kind::Socket => FileType::Socket,
         Kind::Fifo => FileType::NamedPipe,

@@ -31,8 +31,8 @@ impl Image {
         let mut zeroed = BTreeMap::new();
         let mut reserved = BTreeMap::new();
         let mut remaining = max_bytes;
-        let mut folders = vec![PathBuf::new()];
-        while let Some(directory) = folders.pop() {
+        let mut directories = vec![PathBuf::new()];
+        while let Some(directory) = directories.pop() {
             let mut names: Vec<_> = fs::read_dir(top.join(&directory))?.collect::<io::Result<_>>()?;
             names.sort_by_key(fs::DirEntry::file_name);
             for found in names {
@@ -41,7 +41,7 @@ impl Image {
                 let unused = Inode(Inode::ROOT.0 + 1 + inodes.len() as u64);
                 let inode = *inodes.entry((about.dev(), about.ino())).or_insert(unused);
                 let (kind, content) = match about.file_type() {
-                    kind if kind.is_dir() => (Kind::Folder, Content::default()),
+                    kind if kind.is_dir() => (Kind::Directory, Content::default()),
                     kind if kind.is_file() => {
                         let (content, pages) = read(&found.path(), &mut remaining)?;
                         // Preallocated space looks like a hole, so only the number of blocks reveals it. Its
@@ -59,8 +59,8 @@ impl Image {
                     }
                     _ => continue,
                 };
-                if kind == Kind::Folder {
-                    folders.push(path.clone());
+                if kind == Kind::Directory {
+                    directories.push(path.clone());
                 }
                 let modified = about.modified()?.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
                 entries.push(Entry { path, inode, kind, mode: permissions(about.mode()), modified, content });
@@ -86,7 +86,7 @@ impl Image {
                 Kind::Symlink => symlink(OsStr::from_bytes(&content.read(0, u64::MAX)), &path)?,
                 // Always give the owner full access, so that the directory can be populated and later
                 // deleted.
-                Kind::Folder => {
+                Kind::Directory => {
                     fs::create_dir(&path)?;
                     fs::set_permissions(&path, Permissions::from_mode(mode | 0o700))?;
                 }
@@ -104,7 +104,7 @@ impl Image {
         }
 
         // Restore the directories' modification times, which creating their entries changed.
-        for directory in self.entries.iter().filter(|entry| entry.kind == Kind::Folder) {
+        for directory in self.entries.iter().filter(|entry| entry.kind == Kind::Directory) {
             File::open(top.join(&directory.path))?.set_modified(UNIX_EPOCH + directory.modified)?;
         }
         Ok(())

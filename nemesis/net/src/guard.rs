@@ -42,12 +42,12 @@ pub(crate) struct Guard(Arc<Mutex<Watcher>>);
 struct Watcher(Child);
 
 impl Guard {
-    pub(crate) fn start(socket_folder: Option<&Path>) -> io::Result<Guard> {
+    pub(crate) fn start(socket_directory: Option<&Path>) -> io::Result<Guard> {
         let mut command = Command::new("/bin/sh");
         // Run the helper in its own process group, so that Ctrl-C doesn't kill it.
         command
             .args(["-c", SCRIPT, "guard"])
-            .args(socket_folder.map(std::path::absolute).transpose()?)
+            .args(socket_directory.map(std::path::absolute).transpose()?)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())

@@ -65,7 +65,7 @@ pub struct Launch {
     /// The command-line arguments, without `argv[0]`.
     pub arguments: Vec<OsString>,
     /// The working directory. By default, it is inherited from the harness.
-    pub folder: Option<PathBuf>,
+    pub directory: Option<PathBuf>,
     /// Changes to the environment; a variable without a value is removed.
     pub environment: Vec<(OsString, Option<OsString>)>,
     /// The file to which standard output is appended.
@@ -121,7 +121,7 @@ struct SpawnRequest {
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     cores: Option<Cores>,
-    socket_folder: Option<PathBuf>,
+    socket_directory: Option<PathBuf>,
     own_shared_memory: bool,
 }
 
@@ -135,8 +135,8 @@ impl Settings {
     /// Deletes all sockets under this directory after the supervisor and its processes have exited, even if
     /// the harness is killed. Many tools can't copy or archive sockets.
     #[must_use]
-    pub fn deleting_sockets_in(self, folder: PathBuf) -> Settings {
-        Settings { socket_folder: Some(folder), ..self }
+    pub fn deleting_sockets_in(self, directory: PathBuf) -> Settings {
+        Settings { socket_directory: Some(directory), ..self }
     }
 
     /// Isolates each process's shared memory, so that the kernel frees it when the process and its
@@ -162,9 +162,9 @@ impl Supervisor {
 
     /// Like `start`, but with custom settings.
     pub fn start_with(settings: Settings) -> Result<Supervisor, LaunchError> {
-        let Settings { cores, socket_folder, own_shared_memory } = settings;
+        let Settings { cores, socket_directory, own_shared_memory } = settings;
         let (requests, received) = mpsc::sync_channel::<SpawnRequest>(0);
-        let guard = Guard::start(socket_folder.as_deref()).map_err(LaunchError::Supervisor)?;
+        let guard = Guard::start(socket_directory.as_deref()).map_err(LaunchError::Supervisor)?;
         let work = move || {
             let restricted = cores.map_or(Ok(()), Cores::restrict_thread);
             for SpawnRequest { launch, piped, guard, reply } in received {
@@ -225,8 +225,8 @@ fn spawn(launch: &Launch, guard: &Guard, piped: bool, own_shared_memory: bool) -
             None => command.env_remove(name),
         };
     }
-    if let Some(folder) = &launch.folder {
-        command.current_dir(folder);
+    if let Some(directory) = &launch.directory {
+        command.current_dir(directory);
     }
     if piped {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -294,11 +294,11 @@ fn enter_user_namespace(command: &mut Command, user: u32, group: u32) {
 #[expect(unsafe_code, reason = "only code that runs between fork and exec can change the namespace")]
 fn separate_shared_memory(command: &mut Command, launch: &Launch) {
     // Don't mount over `/dev/shm` if the run keeps its files there.
-    let mut files = launch.folder.iter().chain([&launch.program]);
-    let covers_folder = !files.any(|path| path.starts_with("/dev/shm"));
+    let mut files = launch.directory.iter().chain([&launch.program]);
+    let covers_directory = !files.any(|path| path.starts_with("/dev/shm"));
     let separate = move || {
         unshare(CloneFlags::CLONE_NEWIPC | CloneFlags::CLONE_NEWNS)?;
-        if covers_folder {
+        if covers_directory {
             mount(Some(c"tmpfs"), c"/dev/shm", Some(c"tmpfs"), MsFlags::empty(), None::<&CStr>)?;
         }
         Ok(())

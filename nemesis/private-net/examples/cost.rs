@@ -46,10 +46,10 @@ fn main() -> ExitCode {
     if let Some(code) = private_net::helper(&env::args_os().collect::<Vec<_>>()) {
         return code;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let began = Instant::now();
     private_net::enter().unwrap();
-    let network = Network::open(&nemesis::cluster(7), folder.path(), Settings::default()).unwrap();
+    let network = Network::open(&nemesis::cluster(7), directory.path(), Settings::default()).unwrap();
     let server = network.within(LINK.to, || echo(address(LINK.to))).unwrap();
     let switched = network.within(LINK.from, || TcpStream::connect(server)).unwrap().unwrap();
     println!("seven nodes, until the first connection: {:.1?}", began.elapsed());

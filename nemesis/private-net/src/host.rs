@@ -48,10 +48,10 @@ const UNPRIVILEGED: u32 = 65_534;
 const NOT_STARTED: u8 = 254;
 
 /// Returns the arguments that make [`HELPER`] start `program` as `name`. Append the program's own arguments.
-/// The host's files are kept in `folder`. Start the helper [within](crate::Network::within) the host's
+/// The host's files are kept in `directory`. Start the helper [within](crate::Network::within) the host's
 /// network.
-pub fn on_host(host: NodeId, folder: &Path, program: &Path, name: &OsStr) -> Vec<OsString> {
-    vec![host.to_string().into(), folder.into(), program.into(), name.into()]
+pub fn on_host(host: NodeId, directory: &Path, program: &Path, name: &OsStr) -> Vec<OsString> {
+    vec![host.to_string().into(), directory.into(), program.into(), name.into()]
 }
 
 /// Returns the name to use when passing an environment variable through [`HELPER`]. Dynamic linker variables
@@ -84,7 +84,7 @@ fn exec(program: &mut Command) -> ExitCode {
 /// Runs [`FILES_HELPER`]. It executes the program without forking, because a tracer must be able to find the
 /// program by this PID.
 pub(crate) fn run_with_own_files(words: &[OsString]) -> io::Result<ExitCode> {
-    let [_, folder, program, name, arguments @ ..] = words else {
+    let [_, directory, program, name, arguments @ ..] = words else {
         return Err(io::Error::other("expected a host, a directory, a program and its name"));
     };
     become_user(geteuid().as_raw(), getegid().as_raw())?;
@@ -92,10 +92,10 @@ pub(crate) fn run_with_own_files(words: &[OsString]) -> io::Result<ExitCode> {
         .map_err(cannot("create the namespaces of a host"))?;
 
     // As with `HELPER`, shared memory starts empty each time, and `/tmp` survives a restart.
-    let folder = Path::new(folder);
-    let needed = needed(folder, program, arguments);
+    let directory = Path::new(directory);
+    let needed = needed(directory, program, arguments);
     let shared_memory = Path::new(SHARED_MEMORY).join(FILES_HELPER).join(std::process::id().to_string());
-    replace_directory(TMP, &folder.join("tmp"), &needed)
+    replace_directory(TMP, &directory.join("tmp"), &needed)
         .and_then(|()| replace_directory(SHARED_MEMORY, &shared_memory, &needed))
         .map_err(cannot("give the host its own files"))?;
     Ok(exec(&mut command(program, name, arguments)))
@@ -104,13 +104,13 @@ pub(crate) fn run_with_own_files(words: &[OsString]) -> io::Result<ExitCode> {
 /// Runs `HELPER`: creates the host's namespaces, starts the program under an init process, and exits with the
 /// program's status.
 pub(crate) fn run(words: &[OsString]) -> io::Result<ExitCode> {
-    let [host, folder, program, name, arguments @ ..] = words else {
+    let [host, directory, program, name, arguments @ ..] = words else {
         return Err(io::Error::other("expected a host, a directory, a program and its name"));
     };
     create_namespaces()?;
     sethostname(host).map_err(cannot("set the host name"))?;
-    let folder = Path::new(folder);
-    mount_own_files(folder, &needed(folder, program, arguments))
+    let directory = Path::new(directory);
+    mount_own_files(directory, &needed(directory, program, arguments))
         .map_err(cannot("give the host its own files"))?;
 
     SigSet::all().thread_block()?;
@@ -188,8 +188,8 @@ fn end_like(status: ExitStatus) -> io::Result<ExitCode> {
     Ok(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX).into())
 }
 
-fn mount_own_files(folder: &Path, needed: &[PathBuf]) -> io::Result<()> {
-    let hosts = folder.join("hosts");
+fn mount_own_files(directory: &Path, needed: &[PathBuf]) -> io::Result<()> {
+    let hosts = directory.join("hosts");
     if Path::new(HOSTS).exists() {
         if !hosts.exists() {
             fs::copy(HOSTS, &hosts)?;
@@ -199,7 +199,7 @@ fn mount_own_files(folder: &Path, needed: &[PathBuf]) -> io::Result<()> {
     if Path::new(SHARED_MEMORY).exists() && !needed.iter().any(|path| path.starts_with(SHARED_MEMORY)) {
         mount(Some("tmpfs"), SHARED_MEMORY, Some("tmpfs"), MsFlags::empty(), None::<&str>)?;
     }
-    replace_directory(TMP, &folder.join("tmp"), needed)
+    replace_directory(TMP, &directory.join("tmp"), needed)
 }
 
 /// Bind-mounts `shown` over `place`.

@@ -52,15 +52,15 @@ struct Holder {
 }
 
 impl Network {
-    /// Opens a network for these nodes, and writes the file `hosts` to `folder`. The process must have
+    /// Opens a network for these nodes, and writes the file `hosts` to `directory`. The process must have
     /// [entered](crate::enter) its namespaces, and have no other network.
-    pub fn open(nodes: &Nodes, folder: &Path, settings: Settings) -> io::Result<Network> {
+    pub fn open(nodes: &Nodes, directory: &Path, settings: Settings) -> io::Result<Network> {
         if let Some(node) = nodes.iter().find(|node| !(1..addresses::CLIENTS.into()).contains(&node.0)) {
             return Err(io::Error::other(format!("there is no address for {node}")));
         }
         let ids: Vec<NodeId> = nodes.iter().copied().chain([NodeId::CLIENTS]).collect();
         let names: Vec<_> = ids.iter().map(|host| (address(*host), host.to_string())).collect();
-        let own_host = OwnHost::claim(&names, &folder.join("hosts"))?;
+        let own_host = OwnHost::claim(&names, &directory.join("hosts"))?;
         let mut hosts = BTreeMap::from([(NodeId::CLIENTS, Namespace::current()?)]);
         for node in nodes {
             hosts.insert(*node, Namespace::new()?);
@@ -80,7 +80,7 @@ impl Network {
     pub fn open_held(
         held: Vec<HeldHost>,
         own_address: Ipv4Addr,
-        folder: &Path,
+        directory: &Path,
         settings: Settings,
     ) -> io::Result<Network> {
         let mut names = vec![(own_address, NodeId::CLIENTS.to_string())];
@@ -93,7 +93,7 @@ impl Network {
             sockets.insert(id, tap);
             holders.insert(id, Holder { socket_tables, _connection: connection });
         }
-        let own_host = OwnHost::claim(&names, &folder.join("hosts"))?;
+        let own_host = OwnHost::claim(&names, &directory.join("hosts"))?;
         let clients = Namespace::current()?;
         let ports = Namespace::new()?;
         sockets

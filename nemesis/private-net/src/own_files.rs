@@ -14,8 +14,8 @@ pub(crate) const SHARED_MEMORY: &str = "/dev/shm";
 
 /// The paths that the program must find even if they are in the machine's `/tmp`: its directories, the files
 /// that its command names, and the search paths and programs that its environment names.
-pub(crate) fn needed(folder: &Path, program: &OsString, arguments: &[OsString]) -> Vec<PathBuf> {
-    let mut paths = vec![folder.to_owned(), ".".into()];
+pub(crate) fn needed(directory: &Path, program: &OsString, arguments: &[OsString]) -> Vec<PathBuf> {
+    let mut paths = vec![directory.to_owned(), ".".into()];
     for word in arguments.iter().chain([program]) {
         let value =
             word.to_str().and_then(|word| word.split_once('=')).map(|(_, value)| PathBuf::from(value));

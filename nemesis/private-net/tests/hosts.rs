@@ -51,10 +51,10 @@ fn main() -> ExitCode {
         multicast_reaches_other_hosts,
         program_has_a_machine_of_its_own
     ] {
-        let folder = tempfile::tempdir_in("/tmp").unwrap();
+        let directory = tempfile::tempdir_in("/tmp").unwrap();
         test(
-            &Network::open(&nemesis::cluster(2), folder.path(), Settings::default()).unwrap(),
-            folder.path(),
+            &Network::open(&nemesis::cluster(2), directory.path(), Settings::default()).unwrap(),
+            directory.path(),
         );
         println!("test {name} ... ok");
     }
@@ -143,16 +143,16 @@ fn multicast_reaches_other_hosts(network: &Network, _: &Path) {
     assert_eq!(other.recv_from(&mut [0; 9000]).unwrap(), (5000, (address(N1), 99).into()));
 }
 
-fn program_has_a_machine_of_its_own(network: &Network, folder: &Path) {
+fn program_has_a_machine_of_its_own(network: &Network, directory: &Path) {
     let run = |host: NodeId, script: &str| -> Output {
-        let own = folder.join(host.to_string());
+        let own = directory.join(host.to_string());
         fs::create_dir_all(&own).unwrap();
         let mut helper = Command::new("/proc/self/exe");
         helper
             .arg0(HELPER)
             .args(on_host(host, &own, "sh".as_ref(), "sh".as_ref()))
             .args(["-c", script])
-            .arg(folder);
+            .arg(directory);
         network.within(host, || helper.output()).unwrap().unwrap()
     };
     let printed = |host, script| String::from_utf8(run(host, script).stdout).unwrap();

@@ -337,8 +337,8 @@ fn removal_error(map: &Map, node: NodeId, is_repeated: bool) -> Option<String> {
 /// Formats a join error, with advice specific to the cache.
 fn describe_join_error(why: &JoinError, name: &str) -> String {
     match why {
-        JoinError::Place(Misplaced::Blank { folder, .. }) => format!(
-            "{name} has run in this cluster before, but {folder} holds none of its data: start it with its \
+        JoinError::Place(Misplaced::Blank { directory, .. }) => format!(
+            "{name} has run in this cluster before, but {directory} holds none of its data: start it with its \
              original --data-dir. If that directory is lost, remove the node with CLUSTER FORGET, and \
              start it with --initial-cluster-state existing"
         ),

@@ -241,7 +241,7 @@ pub(crate) enum BadFlags {
 
 impl Flags {
     pub(crate) fn plan(&self) -> Result<Plan, BadFlags> {
-        let folder = || PathBuf::from(format!("{}.events", self.cluster.name()));
+        let directory = || PathBuf::from(format!("{}.events", self.cluster.name()));
         let clients = SocketAddr::new(self.bind, self.port);
         let (tls, mut security) = self.tls.load(&self.cluster)?;
         if let Some(password) = &self.auth.peer_password_file {
@@ -271,7 +271,7 @@ impl Flags {
             is_protected,
             admin_setup,
             peer_port,
-            data_dir: self.data_dir.clone().unwrap_or_else(folder),
+            data_dir: self.data_dir.clone().unwrap_or_else(directory),
             max_append_size: usize::try_from(self.max_append_size).unwrap_or(usize::MAX).min(MAX_APPEND_SIZE),
             cluster,
             snapshot_count: self.snapshot_count,

@@ -107,9 +107,9 @@ impl Files for EventDirectory {
     }
 
     fn save_index(&self, name: &str, content: &[u8]) {
-        let folder = self.path.join(INDEX);
+        let directory = self.path.join(INDEX);
         let saved =
-            std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(folder.join(name), content));
+            std::fs::create_dir_all(&directory).and_then(|()| std::fs::write(directory.join(name), content));
         if let Err(why) = saved {
             tracing::warn!(name, error = %why, "an index file could not be stored, so category reads are slower");
         }
@@ -140,10 +140,10 @@ pub(crate) trait Job: Clone + Send + 'static {
 
 impl Shelf {
     pub(crate) fn new(path: &Path) -> Shelf {
-        let folder =
+        let directory =
             EventDirectory { path: path.to_owned(), open: Mutex::default(), damaged: Mutex::default() };
         Shelf {
-            archive: Arc::new(Archive::new(folder)),
+            archive: Arc::new(Archive::new(directory)),
             readers: Arc::new(Semaphore::new(READERS)),
             long: Arc::new(Semaphore::new(MAX_LONG_OPERATIONS)),
             indexed: Arc::new(Semaphore::new(MAX_INDEX_OPERATIONS)),
@@ -214,16 +214,16 @@ impl Shelf {
 mod tests {
     use std::time::Duration;
 
-    use wal::{Completion, FolderDisk, Source, Wal};
+    use wal::{Completion, DirectoryDisk, Source, Wal};
 
     use super::*;
 
     #[test]
     fn damaged_file_is_reported_and_its_replacement_is_read() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let (sender, receiver) = std::sync::mpsc::channel();
         let report = move |ticket, result| drop(sender.send((ticket, result)));
-        let disk = FolderDisk::open(folder.path(), report).unwrap();
+        let disk = DirectoryDisk::open(directory.path(), report).unwrap();
         let identity = wal::Identity {
             cluster: "test".into(),
             name: "n1".into(),
@@ -241,11 +241,11 @@ mod tests {
             }
         }
         let open = || EventDirectory {
-            path: folder.path().to_owned(),
+            path: directory.path().to_owned(),
             open: Mutex::default(),
             damaged: Mutex::default(),
         };
-        let (files, name) = (open(), folder.path().join(file_name(3)));
+        let (files, name) = (open(), directory.path().join(file_name(3)));
         assert_eq!(files.read(3, 5, 3).unwrap(), "was");
         assert_eq!(files.read(3, 5, 30).unwrap_err().number, 3);
         assert_eq!(files.read(4, 0, 1).unwrap_err().number, 4);

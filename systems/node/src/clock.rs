@@ -161,9 +161,9 @@ mod tests {
 
     #[tokio::test]
     async fn wait_follows_a_clock_that_changes_its_speed() {
-        let folder = tempfile::tempdir().unwrap();
-        let clock = Clock::open(Some(folder.path())).unwrap();
-        let files = hooks::clock::ClockFiles::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let clock = Clock::open(Some(directory.path())).unwrap();
+        let files = hooks::clock::ClockFiles::open(directory.path()).unwrap();
         // Derive the wait from the uptime. The drift below advances the clock by a fraction of the uptime,
         // which must cover the wait.
         let begin = clock.now().mono;

@@ -240,10 +240,10 @@ pub enum JoinError {
         source: std::io::Error,
     },
     /// The node cannot start.
-    #[error("{}: {source}", folder.display())]
+    #[error("{}: {source}", directory.display())]
     Start {
         /// The data directory.
-        folder: PathBuf,
+        directory: PathBuf,
         /// The error from starting the node.
         source: StartError,
     },
@@ -256,7 +256,7 @@ impl JoinError {
         use replica::OpenError;
         let JoinError::Start { source, .. } = self else { return 254 };
         match source {
-            StartError::Folder(wal::FolderError::InUse(_))
+            StartError::Directory(wal::DataDirectoryError::InUse(_))
             | StartError::Replica(OpenError::Log(wal::OpenError::WrongIdentity { .. })) => 254,
             StartError::Replica(OpenError::Log(wal::OpenError::Disk(why))) if why.is_for_lack_of_room() => {
                 NO_ROOM
@@ -354,7 +354,7 @@ pub async fn join<M: Machine>(
     let started = crate::start(config, security, listeners, machine, hooks).await;
     let handle = started.map_err(|source| match source {
         StartError::Rejected(error) => JoinError::Credentials(error),
-        source => JoinError::Start { folder: data_dir.to_owned(), source },
+        source => JoinError::Start { directory: data_dir.to_owned(), source },
     })?;
     Ok((own, handle))
 }

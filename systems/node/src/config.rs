@@ -15,7 +15,7 @@ pub struct Config {
     /// The replica's settings: its identity, the initial members, timeouts and log options.
     pub replica: replica::Config,
     /// The directory that holds the log.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// Whether unsynced writes survive when the process is killed.
     pub disk: DiskKind,
     /// An artificial delay for every disk sync, to simulate a slow disk in benchmarks. Normally zero.
@@ -60,12 +60,12 @@ impl Config {
     /// Creates a configuration with the default queue size and backoff.
     pub fn new(
         replica: replica::Config,
-        folder: impl Into<PathBuf>,
+        directory: impl Into<PathBuf>,
         peers: BTreeMap<NodeId, String>,
     ) -> Config {
         Config {
             replica,
-            folder: folder.into(),
+            directory: directory.into(),
             disk: DiskKind::Real,
             sync_delay: Duration::ZERO,
             fault_dir: None,

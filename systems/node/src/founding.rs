@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// final name.
 const UNSTARTED: &str = "unstarted";
 
-/// True if the directory was created by a [`DraftFolder`], and no node has run on it since.
+/// True if the directory was created by a [`DraftDirectory`], and no node has run on it since.
 pub(crate) fn is_unstarted(directory: &Path) -> bool {
     directory.join(UNSTARTED).exists()
 }
@@ -24,17 +24,17 @@ pub(crate) fn mark_started(directory: &Path) -> io::Result<()> {
 /// A data directory that is built under a temporary name and renamed when complete, so that a node never
 /// starts on partial data. An unfinished directory is removed on drop or, after a crash, by the next attempt.
 #[derive(Debug)]
-pub struct DraftFolder {
+pub struct DraftDirectory {
     draft: PathBuf,
     target: PathBuf,
 }
 
-impl DraftFolder {
+impl DraftDirectory {
     /// Creates the temporary directory `TARGET.draft`.
     ///
     /// # Errors
     /// The draft cannot be created.
-    pub fn of(target: &Path) -> io::Result<DraftFolder> {
+    pub fn of(target: &Path) -> io::Result<DraftDirectory> {
         // Resolve symlinks and reject mount points, because the final rename can't handle either. Also strip
         // any trailing slash, so that the draft is a sibling of the target.
         let target: PathBuf = fs::canonicalize(target).unwrap_or_else(|_| target.components().collect());
@@ -55,9 +55,9 @@ impl DraftFolder {
         }
 
         // Create the directory the same way as a starting node, which also syncs the parent directories.
-        wal::FolderDisk::open(&draft, |_, _| {}).map_err(io::Error::other)?;
+        wal::DirectoryDisk::open(&draft, |_, _| {}).map_err(io::Error::other)?;
         fs::write(draft.join(UNSTARTED), name)?;
-        Ok(DraftFolder { draft, target })
+        Ok(DraftDirectory { draft, target })
     }
 
     /// The temporary directory, into which the caller writes the files.
@@ -77,7 +77,7 @@ impl DraftFolder {
     }
 }
 
-impl Drop for DraftFolder {
+impl Drop for DraftDirectory {
     fn drop(&mut self) {
         // Remove an unfinished temporary directory. Ignore errors, because it no longer exists after
         // `finish`.
@@ -96,12 +96,12 @@ mod tests {
         let draft = parent.path().join("data.draft");
         fs::create_dir(&draft).unwrap();
         fs::write(draft.join("state"), "a backup").unwrap();
-        assert!(DraftFolder::of(&target).unwrap_err().to_string().contains("in the way"));
+        assert!(DraftDirectory::of(&target).unwrap_err().to_string().contains("in the way"));
 
         fs::remove_file(draft.join("state")).unwrap();
-        std::mem::forget(DraftFolder::of(&target).unwrap());
+        std::mem::forget(DraftDirectory::of(&target).unwrap());
         fs::write(draft.join("state"), "of a killed restore").unwrap();
-        DraftFolder::of(&target).unwrap().finish().unwrap();
+        DraftDirectory::of(&target).unwrap().finish().unwrap();
         assert!(is_unstarted(&target) && !target.join("state").exists());
     }
 
@@ -112,7 +112,7 @@ mod tests {
         let directory = parent.path().join("folder");
         fs::create_dir(&directory).unwrap();
         std::os::unix::fs::symlink(&directory, &link).unwrap();
-        DraftFolder::of(&link).unwrap().finish().unwrap();
+        DraftDirectory::of(&link).unwrap().finish().unwrap();
         assert!(is_unstarted(&directory));
     }
 }

@@ -97,7 +97,7 @@ pub use admin::{Figure, More, serve_figures};
 pub use clock::Clock;
 pub use config::{Config, DiskKind, Listeners};
 pub use extension::Extension;
-pub use founding::DraftFolder;
+pub use founding::DraftDirectory;
 pub use handle::{Handle, Machine, ReclaimError};
 pub use http::{Connections, Http};
 pub use memory::memory;

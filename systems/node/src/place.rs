@@ -72,18 +72,18 @@ pub struct Place {
 #[derive(Debug, thiserror::Error)]
 pub enum Misplaced {
     /// The identity in the data directory cannot be read.
-    #[error("{folder}: {source}")]
-    Folder {
+    #[error("{directory}: {source}")]
+    Directory {
         /// The data directory.
-        folder: String,
+        directory: String,
         /// The I/O error.
         source: io::Error,
     },
     /// The member list that was saved at the first start is invalid.
-    #[error("{folder}: invalid member list from its first start: {source}")]
+    #[error("{directory}: invalid member list from its first start: {source}")]
     Members {
         /// The data directory.
-        folder: String,
+        directory: String,
         /// The parse error.
         source: BadMembers,
     },
@@ -91,8 +91,8 @@ pub enum Misplaced {
     /// are lost.
     #[error(
         "according to --initial-cluster, this node is {node} at {url}, a member that has already run in \
-         this cluster, but {folder} holds none of its data: the votes and entries that it acknowledged are \
-         lost. Remove that member and add a new one. If this node was just added, start it with \
+         this cluster, but {directory} holds none of its data: the votes and entries that it acknowledged \
+         are lost. Remove that member and add a new one. If this node was just added, start it with \
          --initial-cluster-state existing"
     )]
     Blank {
@@ -101,7 +101,7 @@ pub enum Misplaced {
         /// The member's peer URL.
         url: String,
         /// The data directory.
-        folder: String,
+        directory: String,
     },
     /// The cluster exists, and this node is not a member of it.
     #[error(
@@ -149,22 +149,22 @@ pub fn find<'a>(plan: &'a Start, security: &'a Security) -> BoxFuture<'a, Result
 }
 
 async fn search(plan: &Start, security: &Security) -> Result<Place, Misplaced> {
-    let folder = plan.data_dir.display().to_string();
-    let found = Identity::in_folder(&plan.data_dir);
-    match found.map_err(|source| Misplaced::Folder { folder: folder.clone(), source })? {
+    let directory = plan.data_dir.display().to_string();
+    let found = Identity::in_directory(&plan.data_dir);
+    match found.map_err(|source| Misplaced::Directory { directory: directory.clone(), source })? {
         Some(found) => {
             if founding::is_unstarted(&plan.data_dir) {
-                admit_restored(plan, security, &found, &folder).await?;
+                admit_restored(plan, security, &found, &directory).await?;
             }
             let mut place =
-                saved_place(plan, found).map_err(|source| Misplaced::Members { folder, source })?;
+                saved_place(plan, found).map_err(|source| Misplaced::Members { directory, source })?;
             if place.identity.members.is_empty() {
                 place.told = others(plan, security, place.identity.node).await;
             }
             Ok(place)
         }
-        None if !plan.is_new => place_in_running_cluster(plan, security, folder).await,
-        None => place_in_new_cluster(plan, security, folder).await,
+        None if !plan.is_new => place_in_running_cluster(plan, security, directory).await,
+        None => place_in_new_cluster(plan, security, directory).await,
     }
 }
 
@@ -174,14 +174,14 @@ async fn admit_restored(
     plan: &Start,
     security: &Security,
     found: &Identity,
-    folder: &str,
+    directory: &str,
 ) -> Result<(), Misplaced> {
     let (rosters, _) = ask_all(plan.members.token(), &plan.others(), &plan.detours, security).await;
     for roster in rosters.iter().filter(|roster| roster.cluster == found.cluster) {
-        reject_if_started_before(roster, found.node, plan.peer_urls[0].clone(), folder.to_owned())?;
+        reject_if_started_before(roster, found.node, plan.peer_urls[0].clone(), directory.to_owned())?;
     }
     founding::mark_started(&plan.data_dir)
-        .map_err(|source| Misplaced::Folder { folder: folder.to_owned(), source })
+        .map_err(|source| Misplaced::Directory { directory: directory.to_owned(), source })
 }
 
 /// Loads the node's identity and initial membership from an existing data directory. Opening the log later
@@ -200,7 +200,7 @@ fn saved_place(plan: &Start, found: Identity) -> Result<Place, BadMembers> {
 async fn place_in_running_cluster(
     plan: &Start,
     security: &Security,
-    folder: String,
+    directory: String,
 ) -> Result<Place, Misplaced> {
     let token = plan.members.token();
     let roster = ask_until(token, &plan.others(), &plan.detours, security, JOIN_TIMEOUT).await?;
@@ -211,14 +211,18 @@ async fn place_in_running_cluster(
         let members = shown.collect::<Vec<_>>().join(", ");
         return Err(Misplaced::NotAdded { url, members });
     };
-    reject_if_started_before(&roster, node, url, folder)?;
+    reject_if_started_before(&roster, node, url, directory)?;
     let told = urls_from_roster(&roster, node);
     let identity = Identity { cluster: roster.cluster, name: plan.name.clone(), node, members: Vec::new() };
     tracing::info!(%identity, "joining the cluster");
     Ok(Place { identity, membership: Membership::default(), told })
 }
 
-async fn place_in_new_cluster(plan: &Start, security: &Security, folder: String) -> Result<Place, Misplaced> {
+async fn place_in_new_cluster(
+    plan: &Start,
+    security: &Security,
+    directory: String,
+) -> Result<Place, Misplaced> {
     let members = &plan.members;
     let cluster = members.token().to_owned();
     let answers = ask_all(&cluster, &plan.others(), &plan.detours, security).await;
@@ -233,7 +237,7 @@ async fn place_in_new_cluster(plan: &Start, security: &Security, folder: String)
         if was_removed || roster.cluster != cluster {
             return Err(Misplaced::NotNew { cluster: roster.cluster, node, url });
         }
-        reject_if_started_before(&roster, node, url, folder.clone())?;
+        reject_if_started_before(&roster, node, url, directory.clone())?;
     }
     let identity = first_identity(members, plan.node, &plan.name);
     Ok(Place { told: urls(members, plan.node), membership: first_membership(members), identity })
@@ -255,10 +259,10 @@ fn reject_if_started_before(
     roster: &Roster,
     node: NodeId,
     url: String,
-    folder: String,
+    directory: String,
 ) -> Result<(), Misplaced> {
     let has_started = roster.members.get(&node).is_some_and(|about| !about.client_urls.is_empty());
-    if has_started { Err(Misplaced::Blank { node, url, folder }) } else { Ok(()) }
+    if has_started { Err(Misplaced::Blank { node, url, directory }) } else { Ok(()) }
 }
 
 /// Formats the members for the data directory, one string each in `--initial-cluster` syntax.

@@ -10,7 +10,7 @@ use replica::{Effects, Replica};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use wal::{Disk, FolderDisk, FolderError, Hardware, LossyDisk};
+use wal::{DataDirectoryError, DirectoryDisk, Disk, Hardware, LossyDisk};
 
 use crate::accept::{Accept, Other, Share, raise_descriptor_limit};
 use crate::admin::{self, More};
@@ -33,7 +33,7 @@ use crate::timers::Timers;
 pub enum StartError {
     /// The data directory cannot be used.
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    Directory(#[from] DataDirectoryError),
     /// The replica cannot be recovered from the stored data.
     #[error(transparent)]
     Replica(#[from] replica::OpenError),
@@ -87,17 +87,17 @@ pub async fn start<M: Machine>(
         // Ignore the error, which only means that the event loop has already stopped.
         let _ = report.send((ticket, result));
     };
-    let folder = config.folder.clone();
-    let is_new = !folder.join(wal::Identity::FILE).exists();
+    let directory = config.directory.clone();
+    let is_new = !directory.join(wal::Identity::FILE).exists();
     let hardware = Hardware::new(config.sync_delay, config.fault_dir.as_deref())?;
     let (disk, figures): (Box<dyn Disk + Send>, DiskMetrics) = match config.disk {
         DiskKind::Real => {
-            let disk = FolderDisk::open_on(folder, hardware, report)?;
+            let disk = DirectoryDisk::open_on(directory, hardware, report)?;
             let figures = DiskMetrics { syncs: disk.sync_times(), unsynced: None };
             (Box::new(disk), figures)
         }
         DiskKind::Lossy => {
-            let disk = LossyDisk::open(folder, hardware, report)?;
+            let disk = LossyDisk::open(directory, hardware, report)?;
             let figures = DiskMetrics { syncs: disk.sync_times(), unsynced: Some(disk.unsynced()) };
             tracing::warn!(
                 lost = disk.lost_before(),
@@ -113,7 +113,7 @@ pub async fn start<M: Machine>(
     let replica = Replica::open(config.replica.clone(), machine, disk, clock.now(), &mut effects)?;
     let status = replica.status();
     tracing::info!(identity = %config.replica.identity, last = %status.last, term = %status.term, "opened");
-    transition::resume(security.transition.as_deref(), &config.folder, is_new);
+    transition::resume(security.transition.as_deref(), &config.directory, is_new);
 
     let stop = CancellationToken::new();
     let tasks = Tasks::new(stop.clone());
@@ -189,7 +189,7 @@ async fn join_peers<M: Machine>(
         }
     });
     if let Some(transition) = security.transition.clone() {
-        tasks.spawn(transition::finish(transition, handle.clone(), config.id(), config.folder.clone()));
+        tasks.spawn(transition::finish(transition, handle.clone(), config.id(), config.directory.clone()));
     }
     Ok(())
 }

@@ -22,7 +22,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _};
 use node::End;
 use replica::{Halt, OpenError};
-use wal::FolderError;
+use wal::DataDirectoryError;
 
 use crate::args::{Command, CommandLine, LogFormat};
 use crate::configuration::Configuration;
@@ -188,8 +188,8 @@ fn run(CommandLine { args, storage, tls, auth, transition, .. }: &CommandLine, w
 fn is_disk_full(why: &ServeError) -> bool {
     use node::StartError;
     match why {
-        ServeError::Folder(FolderError::Io { error, .. })
-        | ServeError::Place(Misplaced::Folder { source: error, .. }) => {
+        ServeError::Directory(DataDirectoryError::Io { error, .. })
+        | ServeError::Place(Misplaced::Directory { source: error, .. }) => {
             wal::is_for_lack_of_room(error.kind())
         }
         ServeError::Start {
@@ -208,14 +208,14 @@ fn exit_code(why: &ServeError) -> u8 {
     use node::StartError;
     match why {
         ServeError::Place(Misplaced::NoRoster(error)) if !error.strangers => OTHER,
-        ServeError::Place(Misplaced::Folder { source, .. }) if source.kind() == ErrorKind::InvalidData => {
+        ServeError::Place(Misplaced::Directory { source, .. }) if source.kind() == ErrorKind::InvalidData => {
             DATA_LOST
         }
-        ServeError::Place(Misplaced::Folder { .. }) => OTHER,
+        ServeError::Place(Misplaced::Directory { .. }) => OTHER,
         ServeError::Place(_)
         | ServeError::Rejected(_)
         | ServeError::Listen { .. }
-        | ServeError::Folder(FolderError::InUse(_)) => USAGE,
+        | ServeError::Directory(DataDirectoryError::InUse(_)) => USAGE,
         ServeError::Start { source, .. } => match source {
             StartError::Replica(OpenError::Log(wal::OpenError::WrongIdentity { .. })) => USAGE,
             StartError::Replica(
@@ -223,7 +223,7 @@ fn exit_code(why: &ServeError) -> u8 {
             ) => DATA_LOST,
             _ => OTHER,
         },
-        ServeError::Folder(_) | ServeError::System(_) | ServeError::Api(_) => OTHER,
+        ServeError::Directory(_) | ServeError::System(_) | ServeError::Api(_) => OTHER,
     }
 }
 

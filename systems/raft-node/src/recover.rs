@@ -20,10 +20,10 @@ use clap::Args as Flags;
 use kv::Store;
 use kv::auth::AuthStore;
 use node::members::{BadMembers, Members};
-use node::{About, DraftFolder, default_quota};
+use node::{About, DraftDirectory, default_quota};
 use raft::{Index, Membership, NodeId};
 use replica::Salvaged;
-use wal::{FolderDisk, FolderError, Identity};
+use wal::{DataDirectoryError, DirectoryDisk, Identity};
 
 use crate::args::{BadArgs, host_and_port};
 use crate::saved::{self, Backup, BadFile};
@@ -92,7 +92,7 @@ pub(crate) enum RecoverError {
     },
     /// A data directory cannot be opened.
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    Directory(#[from] DataDirectoryError),
     /// The initial member list in the source directory is invalid.
     #[error("{path}: invalid member list from its first start: {source}")]
     Members {
@@ -177,7 +177,7 @@ fn write_directory(
 ) -> Result<(), RecoverError> {
     let path = directory.display().to_string();
     let io = |source| RecoverError::Io { path: path.clone(), source };
-    let draft = DraftFolder::of(directory).map_err(io)?;
+    let draft = DraftDirectory::of(directory).map_err(io)?;
     let name = flags.name.clone();
     let peer_urls = flags.initial_advertise_peer_urls.clone();
     let about = About { name, peer_urls, ..About::default() };
@@ -243,10 +243,10 @@ fn read_snapshot_file(file: &Path) -> Result<Source, RecoverError> {
 
 fn identity_in(directory: &Path) -> Result<Option<Identity>, RecoverError> {
     let path = directory.display().to_string();
-    Identity::in_folder(directory).map_err(|source| RecoverError::Io { path, source })
+    Identity::in_directory(directory).map_err(|source| RecoverError::Io { path, source })
 }
 
 /// Opens a data directory. Recovery uses the disk synchronously, so the completion callback does nothing.
-fn disk(directory: &Path) -> Result<FolderDisk, FolderError> {
-    FolderDisk::open(directory, |_, _| {})
+fn disk(directory: &Path) -> Result<DirectoryDisk, DataDirectoryError> {
+    DirectoryDisk::open(directory, |_, _| {})
 }

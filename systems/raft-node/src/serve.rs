@@ -69,15 +69,15 @@ pub(crate) enum ServeError {
     Place(#[from] Misplaced),
     /// The data directory can't be opened.
     #[error(transparent)]
-    Folder(wal::FolderError),
+    Directory(wal::DataDirectoryError),
     /// The running cluster doesn't accept this node's credentials.
     #[error(transparent)]
     Rejected(node::RejectedError),
     /// The node cannot start.
-    #[error("{folder}: {source}")]
+    #[error("{directory}: {source}")]
     Start {
         /// The node's data directory.
-        folder: String,
+        directory: String,
         /// The error that prevented the start.
         source: StartError,
     },
@@ -98,7 +98,7 @@ pub(crate) async fn serve(
 ) -> Result<End, ServeError> {
     let clients: Vec<TcpListener> = plan.client_listen.iter().map(bind).collect::<Result<_, _>>()?;
     let admin = plan.metrics_listen.as_ref().map(bind).transpose()?;
-    let folder = plan.data_dir.display().to_string();
+    let directory = plan.data_dir.display().to_string();
     let place = place::find(&plan, &ports.node).await?;
     // Bind the peer port only after this node has determined its identity. Until then, the closed port makes
     // member list requests from other starting nodes fail fast.
@@ -116,9 +116,9 @@ pub(crate) async fn serve(
     let hooks = hooks(&watches, &latest, &shrinkage, &authenticator);
     let started = node::start(config(&plan, place, log), &ports.node, listeners, store, hooks).await;
     let handle = started.map_err(|why| match why {
-        StartError::Folder(why) => ServeError::Folder(why),
+        StartError::Directory(why) => ServeError::Directory(why),
         StartError::Rejected(why) => ServeError::Rejected(why),
-        source => ServeError::Start { folder, source },
+        source => ServeError::Start { directory, source },
     })?;
 
     // Wait until the authenticator has loaded the users from the snapshot before serving clients. The event

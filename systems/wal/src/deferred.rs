@@ -93,7 +93,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::FolderDisk;
+    use crate::DirectoryDisk;
 
     /// Returns a state that lists the first byte of each piece.
     fn first_bytes() -> Deferred<Vec<u8>> {
@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn pieces_are_applied_once_and_in_order() {
         let directory = tempfile::tempdir().unwrap();
-        let mut disk = FolderDisk::open(directory.path(), |_, _| {}).unwrap();
+        let mut disk = DirectoryDisk::open(directory.path(), |_, _| {}).unwrap();
         let mut deferred = first_bytes();
         for number in 0..=250 {
             deferred.add(piece(number), &mut disk);
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn queue_is_bounded_while_the_background_thread_is_stuck() {
         let directory = tempfile::tempdir().unwrap();
-        let mut disk = FolderDisk::open(directory.path(), |_, _| {}).unwrap();
+        let mut disk = DirectoryDisk::open(directory.path(), |_, _| {}).unwrap();
         let (_release, blocker) = std::sync::mpsc::channel::<()>();
         disk.run_in_background(Box::new(move || while blocker.recv().is_ok() {}));
 

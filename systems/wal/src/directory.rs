@@ -36,23 +36,23 @@ const LOCK: &str = "lock";
 
 /// An error from opening a data directory.
 #[derive(Debug, thiserror::Error)]
-pub enum FolderError {
+pub enum DataDirectoryError {
     /// The directory is locked by another process, or by another disk in this process.
     #[error("the data directory {} is in use by another process", .0.display())]
     InUse(PathBuf),
     /// The operating system returned an error.
-    #[error("the data directory {}: {error}", folder.display())]
+    #[error("the data directory {}: {error}", directory.display())]
     Io {
         /// The data directory.
-        folder: PathBuf,
+        directory: PathBuf,
         /// The underlying I/O error.
         error: io::Error,
     },
 }
 
 /// A disk that stores its files in a directory. The directory stays locked until the disk is dropped.
-pub struct FolderDisk {
-    folder: PathBuf,
+pub struct DirectoryDisk {
+    directory: PathBuf,
     files: BTreeMap<FileId, (Arc<File>, bool)>,
     next_file: u64,
     next_ticket: u64,
@@ -144,27 +144,27 @@ impl Progress {
     }
 }
 
-impl FolderDisk {
+impl DirectoryDisk {
     /// Creates the directory if necessary, and locks it. The worker thread calls `report` with the result of
     /// each change, in order.
     pub fn open(
-        folder: impl Into<PathBuf>,
+        directory: impl Into<PathBuf>,
         report: impl FnMut(Ticket, io::Result<()>) + Send + 'static,
-    ) -> Result<FolderDisk, FolderError> {
-        FolderDisk::open_on(folder, Hardware::default(), report)
+    ) -> Result<DirectoryDisk, DataDirectoryError> {
+        DirectoryDisk::open_on(directory, Hardware::default(), report)
     }
 
     /// Opens the directory like [`open`](Self::open), with the delays and faults that `hardware` injects.
     pub fn open_on(
-        folder: impl Into<PathBuf>,
+        directory: impl Into<PathBuf>,
         hardware: Hardware,
         report: impl FnMut(Ticket, io::Result<()>) + Send + 'static,
-    ) -> Result<FolderDisk, FolderError> {
-        let folder = folder.into();
+    ) -> Result<DirectoryDisk, DataDirectoryError> {
+        let directory = directory.into();
         // Take the lock first, because two processes that write to the same log would corrupt it.
-        let lock = lock(&folder).map_err(|error| match error {
-            TryLockError::WouldBlock => FolderError::InUse(folder.clone()),
-            TryLockError::Error(error) => FolderError::Io { folder: folder.clone(), error },
+        let lock = lock(&directory).map_err(|error| match error {
+            TryLockError::WouldBlock => DataDirectoryError::InUse(directory.clone()),
+            TryLockError::Error(error) => DataDirectoryError::Io { directory: directory.clone(), error },
         })?;
         // Execute the changes on a separate thread, so that a slow sync can't block the caller.
         let (queue, jobs) = channel();
@@ -174,9 +174,9 @@ impl FolderDisk {
         let worker = std::thread::Builder::new()
             .name("disk".into())
             .spawn(move || work(&jobs, &worker_progress, &worker_hardware, report))
-            .map_err(|error| FolderError::Io { folder: folder.clone(), error })?;
-        Ok(FolderDisk {
-            folder,
+            .map_err(|error| DataDirectoryError::Io { directory: directory.clone(), error })?;
+        Ok(DirectoryDisk {
+            directory,
             files: BTreeMap::new(),
             next_file: 0,
             next_ticket: 0,
@@ -205,9 +205,11 @@ impl FolderDisk {
                 let (file, draft) = self.file(file);
                 (Job::Sync(file), draft)
             }
-            Change::Rename(from, to) => (Job::Rename(self.folder.join(from), self.folder.join(to)), false),
-            Change::Remove(path) => (Job::Remove(self.folder.join(path)), false),
-            Change::SyncDir => (Job::SyncDir(self.folder.clone()), false),
+            Change::Rename(from, to) => {
+                (Job::Rename(self.directory.join(from), self.directory.join(to)), false)
+            }
+            Change::Remove(path) => (Job::Remove(self.directory.join(path)), false),
+            Change::SyncDir => (Job::SyncDir(self.directory.clone()), false),
         };
         self.next_ticket += 1;
         Queued { ticket: Ticket(self.next_ticket), job, draft }
@@ -219,16 +221,16 @@ impl FolderDisk {
     }
 }
 
-fn lock(folder: &Path) -> Result<File, TryLockError> {
+fn lock(directory: &Path) -> Result<File, TryLockError> {
     // The lock file is never removed, so if it exists, the directory has already been created and synced.
-    if !folder.join(LOCK).exists() {
-        create(folder, &mut sync_directory).map_err(TryLockError::Error)?;
+    if !directory.join(LOCK).exists() {
+        create(directory, &mut sync_directory).map_err(TryLockError::Error)?;
     }
     let lock = OpenOptions::new()
         .create(true)
         .truncate(false)
         .write(true)
-        .open(folder.join(LOCK))
+        .open(directory.join(LOCK))
         .map_err(TryLockError::Error)?;
     lock.try_lock()?;
     Ok(lock)
@@ -239,13 +241,13 @@ fn lock(folder: &Path) -> Result<File, TryLockError> {
 ///
 /// The parent is synced even if the directory exists, because an earlier process may have crashed before the
 /// sync.
-fn create(folder: &Path, sync: &mut impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
-    let Some(above) = folder.parent() else { return Ok(()) };
+fn create(directory: &Path, sync: &mut impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
+    let Some(above) = directory.parent() else { return Ok(()) };
     let above = if above.as_os_str().is_empty() { Path::new(".") } else { above };
-    if !folder.is_dir() {
+    if !directory.is_dir() {
         create(above, sync)?;
-        match std::fs::create_dir(folder) {
-            Err(_) if folder.is_dir() => {} // Another process created it first.
+        match std::fs::create_dir(directory) {
+            Err(_) if directory.is_dir() => {} // Another process created it first.
             created => created?,
         }
     }
@@ -254,8 +256,8 @@ fn create(folder: &Path, sync: &mut impl FnMut(&Path) -> io::Result<()>) -> io::
 
 /// Syncs a directory's entries. Does nothing if this user can't read the directory, or if its file system
 /// doesn't support syncing.
-fn sync_directory(folder: &Path) -> io::Result<()> {
-    match File::open(folder).and_then(|folder| folder.sync_all()) {
+fn sync_directory(directory: &Path) -> io::Result<()> {
+    match File::open(directory).and_then(|directory| directory.sync_all()) {
         Err(error)
             if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput) =>
         {
@@ -320,7 +322,7 @@ fn execute(job: Job, hardware: &Hardware, draft: bool) -> io::Result<()> {
         Job::Sync(file) => file.sync_data(),
         Job::Rename(from, to) => std::fs::rename(from, to),
         Job::Remove(path) => remove(&path),
-        Job::SyncDir(folder) => File::open(folder)?.sync_all(),
+        Job::SyncDir(directory) => File::open(directory)?.sync_all(),
     }
 }
 
@@ -334,10 +336,10 @@ fn remove(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-impl Disk for FolderDisk {
+impl Disk for DirectoryDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in std::fs::read_dir(&self.folder)? {
+        for entry in std::fs::read_dir(&self.directory)? {
             let entry = entry?;
             if let (true, Ok(name)) = (entry.file_type()?.is_file(), entry.file_name().into_string()) {
                 names.push(name);
@@ -352,7 +354,7 @@ impl Disk for FolderDisk {
         if draft {
             self.progress.state().failures.forget_drafts();
         }
-        let path = self.folder.join(path);
+        let path = self.directory.join(path);
         let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(path)?;
         self.next_file += 1;
         let id = FileId(self.next_file);
@@ -416,7 +418,7 @@ impl Disk for FolderDisk {
     }
 }
 
-impl Drop for FolderDisk {
+impl Drop for DirectoryDisk {
     /// Waits for the queued changes to finish, and then releases the lock.
     fn drop(&mut self) {
         self.queue = None;
@@ -437,8 +439,8 @@ mod tests {
         let top = tempfile::tempdir().unwrap();
         let (outer, inner) = (top.path().join("a"), top.path().join("a/b"));
         let mut synced = Vec::new();
-        let mut sync = |folder: &Path| {
-            synced.push((folder.to_owned(), outer.is_dir(), inner.is_dir()));
+        let mut sync = |directory: &Path| {
+            synced.push((directory.to_owned(), outer.is_dir(), inner.is_dir()));
             Ok(())
         };
         create(&inner, &mut sync).unwrap();
@@ -447,8 +449,8 @@ mod tests {
         // The parent is synced even if the directory exists, because its creator may have crashed before the
         // sync.
         synced.clear();
-        create(&inner, &mut |folder: &Path| {
-            synced.push((folder.to_owned(), true, true));
+        create(&inner, &mut |directory: &Path| {
+            synced.push((directory.to_owned(), true, true));
             Ok(())
         })
         .unwrap();

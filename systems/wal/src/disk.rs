@@ -6,7 +6,7 @@
 //! example through a callback or a simulator's event queue.
 //!
 //! This crate has three implementations:
-//! - [`crate::FolderDisk`] uses a real directory.
+//! - [`crate::DirectoryDisk`] uses a real directory.
 //! - [`crate::LossyDisk`] uses a real directory, but loses unsynced changes when the process exits.
 //! - [`crate::MemoryDisk`] keeps files in memory, and loses unsynced changes in a simulated power failure.
 

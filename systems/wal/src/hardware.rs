@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use hooks::disk::{FaultyDisk, Request};
 
-use crate::directory::FolderError;
+use crate::directory::DataDirectoryError;
 
 /// The latency and faults to inject into a disk. The default injects nothing.
 #[derive(Clone, Debug, Default)]
@@ -25,10 +25,11 @@ impl Hardware {
     ///
     /// # Errors
     /// Fails if the `faults` directory can't be used.
-    pub fn new(sync_delay: Duration, faults: Option<&Path>) -> Result<Hardware, FolderError> {
-        let open = |folder: &Path| {
-            let disk = FaultyDisk::open(folder);
-            disk.map(Arc::new).map_err(|error| FolderError::Io { folder: folder.to_owned(), error })
+    pub fn new(sync_delay: Duration, faults: Option<&Path>) -> Result<Hardware, DataDirectoryError> {
+        let open = |directory: &Path| {
+            let disk = FaultyDisk::open(directory);
+            disk.map(Arc::new)
+                .map_err(|error| DataDirectoryError::Io { directory: directory.to_owned(), error })
         };
         Ok(Hardware { sync_delay, faults: faults.map(open).transpose()? })
     }

@@ -69,8 +69,8 @@ impl Identity {
     ///
     /// # Errors
     /// The file cannot be read, or is damaged.
-    pub fn in_folder(folder: &Path) -> io::Result<Option<Identity>> {
-        let path = folder.join(Identity::FILE);
+    pub fn in_directory(directory: &Path) -> io::Result<Option<Identity>> {
+        let path = directory.join(Identity::FILE);
         let text = match std::fs::read_to_string(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -51,7 +51,7 @@ mod segment;
 mod sha256;
 mod snapshot;
 
-pub use directory::{FolderDisk, FolderError, SyncTimes};
+pub use directory::{DataDirectoryError, DirectoryDisk, SyncTimes};
 pub use disk::{Disk, FileId, Ticket};
 pub use error::{Corrupt, Failure, OpenError, Reason, is_for_lack_of_room};
 pub use group::Group;

@@ -6,7 +6,7 @@
 //!
 //! # The approach
 //! This disk keeps the cache inside the process. Changes stay in memory, where reads see them, until a sync
-//! writes them to a [`FolderDisk`]. [`sync`](Disk::sync) writes a file's contents, and
+//! writes them to a [`DirectoryDisk`]. [`sync`](Disk::sync) writes a file's contents, and
 //! [`sync_dir`](Disk::sync_dir) writes directory entries. However the process exits, it loses exactly the
 //! unsynced changes. A new file has a temporary name until the directory is synced, and files with temporary
 //! names are removed on startup.
@@ -37,7 +37,7 @@ use std::thread::JoinHandle;
 
 use hooks::disk::Request;
 
-use crate::directory::{FolderDisk, FolderError, SyncTimes};
+use crate::directory::{DataDirectoryError, DirectoryDisk, SyncTimes};
 use crate::disk::{Change, DRAFT, Disk, Edit, FileId, Ticket};
 use crate::failures::Failures;
 use crate::hardware::Hardware;
@@ -84,7 +84,7 @@ impl Shared {
 
 /// The process's view of the disk, which is the underlying directory plus the unsynced changes.
 struct Cache {
-    below: FolderDisk,
+    below: DirectoryDisk,
     files: BTreeMap<FileId, CachedFile>,
     names: BTreeMap<String, FileId>,
     /// The pending renames and removals, in order.
@@ -111,21 +111,21 @@ struct Count {
 
 impl LossyDisk {
     /// Creates the directory if necessary, and locks it. `report` receives the result of each change, as with
-    /// [`FolderDisk`].
+    /// [`DirectoryDisk`].
     ///
     /// `hardware` injects delays and faults. While a file sync is delayed, its data is still only in memory.
     /// An injected sync failure loses the unsynced data.
     pub fn open(
-        folder: impl Into<PathBuf>,
+        directory: impl Into<PathBuf>,
         hardware: Hardware,
         report: impl FnMut(Ticket, io::Result<()>) + Send + 'static,
-    ) -> Result<LossyDisk, FolderError> {
-        let folder = folder.into();
-        let io = |error| FolderError::Io { folder: folder.clone(), error };
-        let below = FolderDisk::open(folder.clone(), |_, _| {})?;
-        let lost_before = LossyDisk::unsynced_in(&folder).unwrap_or_default();
+    ) -> Result<LossyDisk, DataDirectoryError> {
+        let directory = directory.into();
+        let io = |error| DataDirectoryError::Io { directory: directory.clone(), error };
+        let below = DirectoryDisk::open(directory.clone(), |_, _| {})?;
+        let lost_before = LossyDisk::unsynced_in(&directory).unwrap_or_default();
         let unsynced = Arc::default();
-        let count = Count::new(&folder.join(COUNT), Arc::clone(&unsynced)).map_err(io)?;
+        let count = Count::new(&directory.join(COUNT), Arc::clone(&unsynced)).map_err(io)?;
         let sync_times = below.sync_times();
         let shared = Arc::new(Shared {
             cache: Mutex::new(Cache::new(below, count).map_err(io)?),
@@ -161,8 +161,8 @@ impl LossyDisk {
 
     /// Reads the number of unsynced bytes from a directory's [`COUNT`] file, even while the directory is in
     /// use. Returns `None` if the file is missing or unreadable.
-    pub fn unsynced_in(folder: &Path) -> Option<u64> {
-        std::fs::read_to_string(folder.join(COUNT)).ok()?.trim().parse().ok()
+    pub fn unsynced_in(directory: &Path) -> Option<u64> {
+        std::fs::read_to_string(directory.join(COUNT)).ok()?.trim().parse().ok()
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
@@ -170,7 +170,7 @@ impl LossyDisk {
     }
 }
 
-/// Runs the worker thread. As with `FolderDisk`, no change is attempted after a fatal error.
+/// Runs the worker thread. As with `DirectoryDisk`, no change is attempted after a fatal error.
 fn work(
     changes: &Receiver<(Ticket, Change)>,
     shared: &Shared,
@@ -222,7 +222,7 @@ impl Count {
 
 impl Cache {
     /// Opens all files in the directory, and removes files with temporary names.
-    fn new(mut below: FolderDisk, count: Count) -> io::Result<Cache> {
+    fn new(mut below: DirectoryDisk, count: Count) -> io::Result<Cache> {
         let (mut files, mut names) = (BTreeMap::new(), BTreeMap::new());
         for name in below.list()? {
             if name.starts_with(TEMP_PREFIX) {

@@ -95,8 +95,8 @@ fn up_to_10_000() -> RangedU64ValueParser<usize> {
 }
 
 pub(crate) fn cache(args: CacheArgs) -> Result<Exit, CliError> {
-    let folder = tempfile::tempdir().map_err(CliError::internal)?;
-    let out = args.out.unwrap_or_else(|| folder.path().to_owned());
+    let directory = tempfile::tempdir().map_err(CliError::internal)?;
+    let out = args.out.unwrap_or_else(|| directory.path().to_owned());
     let runtime = runtime()?;
     if args.memory {
         let asked = Memory { keys: args.keys.unwrap_or(1_000_000), out };

@@ -45,13 +45,13 @@ pub(crate) struct EventsArgs {
 }
 
 pub(crate) fn events(args: EventsArgs) -> Result<Exit, CliError> {
-    let folder = tempfile::tempdir().map_err(CliError::internal)?;
+    let directory = tempfile::tempdir().map_err(CliError::internal)?;
     let asked = Bench {
         nodes: args.nodes,
         with_redis: args.against.is_some(),
         turn: seconds("--turn", args.turn, LONGEST)?,
         rounds: args.rounds.into(),
-        out: args.out.unwrap_or_else(|| folder.path().to_owned()),
+        out: args.out.unwrap_or_else(|| directory.path().to_owned()),
     };
     let table = runtime()?.block_on(bench(&asked, progress)).map_err(|error| to_cli_error(&error))?;
     if args.json {

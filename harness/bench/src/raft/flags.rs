@@ -96,7 +96,7 @@ pub(crate) fn raft(args: RaftArgs) -> Result<Exit, CliError> {
     if args.clients.contains(&0) || args.rounds == 0 {
         return Err(CliError::usage("--clients and --rounds must be at least 1"));
     }
-    let folder = tempfile::tempdir().map_err(CliError::internal)?;
+    let directory = tempfile::tempdir().map_err(CliError::internal)?;
     let mut settings = BTreeMap::new();
     if args.sync_delay > 0 {
         settings.insert("sync-delay".to_owned(), args.sync_delay.to_string());
@@ -104,7 +104,7 @@ pub(crate) fn raft(args: RaftArgs) -> Result<Exit, CliError> {
     let ours = Contender { system: "raft".to_owned(), bin: None, settings };
     let peer = |Against { system, bin }| Contender { system, bin, settings: BTreeMap::new() };
     let systems: Vec<Contender> = std::iter::once(ours).chain(args.against.map(peer)).collect();
-    let out = args.out.unwrap_or_else(|| folder.path().to_owned());
+    let out = args.out.unwrap_or_else(|| directory.path().to_owned());
     let runtime = runtime()?;
     if let Some(kills) = args.failover {
         if kills == 0 || args.nodes < 3 {

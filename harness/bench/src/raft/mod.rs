@@ -165,8 +165,8 @@ struct Subject {
 
 impl Subject {
     async fn start(plan: Plan, keys: u64) -> Result<Subject, Error> {
-        let folder = plan.create_folder(SystemTime::now())?;
-        let cluster = Cluster::start(&plan, &folder).await?;
+        let directory = plan.create_directory(SystemTime::now())?;
+        let cluster = Cluster::start(&plan, &directory).await?;
         let mut subject = Subject { plan, cluster };
         let address = subject.cluster.addresses()
             [&await_leader(&mut subject.cluster, subject.plan.source()).await?.leader];

@@ -169,8 +169,8 @@ Example:   harness reduce histories/runs/latest")]
 pub(crate) struct ReduceArgs {
     /// Run directory from `harness run` or `harness search`; the bug report goes into its subdirectory
     /// `reduced`
-    #[arg(value_name = "RUN")]
-    pub(crate) folder: PathBuf,
+    #[arg(id = "folder", value_name = "RUN")]
+    pub(crate) directory: PathBuf,
 
     /// How long to try smaller runs; repeating the original run and measuring the result take additional time
     #[arg(long = "for", value_name = "TIME", default_value = "5m", value_parser = in_seconds)]

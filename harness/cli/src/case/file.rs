@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use report::Folder;
+use report::RunDirectory;
 use report::exit::CliError;
 use runner::{ComposeVariables, ScriptedOp};
 use serde::{Deserialize, Serialize};
@@ -114,14 +114,14 @@ impl Case {
     }
 
     /// Writes this case into a directory.
-    pub(crate) fn save(&self, folder: &Folder) -> Result<(), CliError> {
-        Ok(folder.write(FILE, self.to_json())?)
+    pub(crate) fn save(&self, directory: &RunDirectory) -> Result<(), CliError> {
+        Ok(directory.write(FILE, self.to_json())?)
     }
 
     /// Reads a case from a file or a run directory. The secrets that the file omits are still
     /// [unresolved](Case::resolve_secrets).
     pub(crate) fn read(path: &Path) -> Result<Case, CliError> {
-        if path.is_dir() && !path.join(FILE).exists() && Folder::results_metadata(path).is_some() {
+        if path.is_dir() && !path.join(FILE).exists() && RunDirectory::results_metadata(path).is_some() {
             return stored::case_of_old_run(path);
         }
         let path = if path.is_dir() { path.join(FILE) } else { path.to_owned() };

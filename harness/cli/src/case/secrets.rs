@@ -9,7 +9,7 @@
 use std::env;
 
 use report::exit::CliError;
-use runner::folder::RunSetup;
+use runner::directory::RunSetup;
 use runner::systems::{FROM_ENVIRONMENT, Lookup, System};
 use runner::{Classifier, Password};
 

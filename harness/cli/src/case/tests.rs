@@ -107,7 +107,9 @@ fn file_names_a_variable_instead_of_each_secret() {
 #[test]
 fn replay_asks_for_a_missing_secret() {
     let directory = tempfile::tempdir().unwrap();
-    case("--set unheard-of-password=hunter2").save(&report::Folder::open(directory.path()).unwrap()).unwrap();
+    case("--set unheard-of-password=hunter2")
+        .save(&report::RunDirectory::open(directory.path()).unwrap())
+        .unwrap();
     let replay = format!("--replay {}", directory.path().display());
 
     let error = Case::from_args(&args(&replay)).unwrap_err();

@@ -70,7 +70,7 @@ pub(super) fn summary<'a>(
 ) -> (report::Verdict, Option<&'a str>) {
     let history = found.effective_verdict();
     match run {
-        Some(run) if run.names_folder && run.has_own_verdict() && history != report::Verdict::Invalid => {
+        Some(run) if run.names_directory && run.has_own_verdict() && history != report::Verdict::Invalid => {
             (run.record.verdict, run.record.reason.as_deref())
         }
         _ => (history, found.unproven.as_deref()),
@@ -136,14 +136,15 @@ pub(super) fn terminal_summary(name: &str, checked: &Checked) -> TerminalSummary
 
 /// True if the user named a run directory, and that run failed for a reason outside its history.
 fn has_own_verdict(checked: &Checked) -> bool {
-    checked.run.as_ref().is_some_and(|run| run.names_folder && run.has_own_verdict())
+    checked.run.as_ref().is_some_and(|run| run.names_directory && run.has_own_verdict())
 }
 
 fn explain_run(summary: &mut TerminalSummary, checked: &Checked) {
     let verdict = checked.verdict();
     // Explain the run's problems in detail only if its record has a directory. Interrupted runs and reduced
     // simulations have none, and get a one-line reason.
-    if let Some(record) = checked.run.as_ref().map(|run| &run.record).filter(|record| record.folder.is_some())
+    if let Some(record) =
+        checked.run.as_ref().map(|run| &run.record).filter(|record| record.directory.is_some())
     {
         explain_problems(record, summary);
     } else {

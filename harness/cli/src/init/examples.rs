@@ -16,8 +16,8 @@ pub(super) struct Example {
 
 /// Embeds files from a repository directory, keeping their relative paths.
 macro_rules! files {
-    ($folder:literal: $($file:literal),+ $(,)?) => {
-        &[$(($file, include_str!(concat!("../../../../", $folder, "/", $file)))),+]
+    ($directory:literal: $($file:literal),+ $(,)?) => {
+        &[$(($file, include_str!(concat!("../../../../", $directory, "/", $file)))),+]
     };
 }
 

@@ -13,11 +13,11 @@ use std::time::{Duration, SystemTime};
 
 use history::text::count;
 use report::exit::{CliError, Exit};
-use report::flags::{LONGEST, seconds, writable_folder};
+use report::flags::{LONGEST, seconds, writable_directory};
 use report::formats::TestCase;
 use report::recheck::{Recheck, Variations};
 use report::signals::is_interrupted;
-use report::{Board, Folder, SavedEngine, TerminalSummary, Verdict, render, stamp, threads};
+use report::{Board, RunDirectory, SavedEngine, TerminalSummary, Verdict, render, stamp, threads};
 use runner::Password;
 use serde_json::{Value, json};
 
@@ -57,7 +57,7 @@ fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Result
     if findings.iter().any(|located| located.saved.engine != SavedEngine::Run) {
         return Err(crate::partial_build::build_and_continue("recheck"));
     }
-    writable_folder("--out", &args.destination.out)?;
+    writable_directory("--out", &args.destination.out)?;
 
     let mut results = Results::new();
     for mut located in findings {
@@ -72,7 +72,7 @@ fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Result
         if let Some(measured) = result.as_ref().ok().and_then(Recheck::measured) {
             let mut measured = measured.clone();
             measured.threads = saved_threads;
-            measured.write(&Folder::open(&located.directory)?)?;
+            measured.write(&RunDirectory::open(&located.directory)?)?;
         }
         // Skip the remaining findings after a harness failure, because it may have left a fault active. A
         // usage error affects only this finding.
@@ -115,19 +115,19 @@ fn recheck_one(
         Board::new().line(&format!("{verb} {}{name}", directory.display()));
     }
     let run = |variations: &dyn Variations, out: &Path| {
-        Folder::create_output(out)?;
-        let folder = Folder::create(&out.join("rechecks"), &stamp(SystemTime::now()))?.in_use();
+        RunDirectory::create_output(out)?;
+        let directory = RunDirectory::create(&out.join("rechecks"), &stamp(SystemTime::now()))?.in_use();
         let recheck = if args.measure {
-            saved.remeasure(variations, folder.path(), budget)
+            saved.remeasure(variations, directory.path(), budget)
         } else {
-            saved.recheck(variations, folder.path(), budget, args.long_faults)
+            saved.recheck(variations, directory.path(), budget, args.long_faults)
         };
         // Remove the directory if it is empty. If it contains a kept run, save the result there for
         // `harness runs`.
-        if fs::remove_dir(folder.path()).is_err()
+        if fs::remove_dir(directory.path()).is_err()
             && let Ok(recheck) = &recheck
         {
-            folder.save_summary(&recheck.object())?;
+            directory.save_summary(&recheck.object())?;
         }
         recheck
     };

@@ -76,7 +76,7 @@ impl Executor {
             Err(error) => match error.finding(&plan.layout) {
                 Some(finding) if plan.checks.fails_on_crash && !self.job.is_trial => {
                     let mut finished = Finished::without_history(self, plan, finding);
-                    error.run_folder().map(|folder| finished.save_in(folder)).transpose()?;
+                    error.run_directory().map(|directory| finished.save_in(directory)).transpose()?;
                     Ok(finished)
                 }
                 _ => Err(Failure::from_error(&error)),

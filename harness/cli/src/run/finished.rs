@@ -8,7 +8,7 @@ use std::time::Duration;
 use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::render::Lines;
-use report::{Finding, Folder, Outcome, Verdict};
+use report::{Finding, Outcome, RunDirectory, Verdict};
 use runner::results::VirtualTime;
 use runner::{Error, Observed, Plan, RealRun};
 use serde::{Deserialize, Serialize};
@@ -73,10 +73,10 @@ impl Finished {
     }
 
     /// Writes the record of a run [without a history](Finished::without_history) into its directory.
-    pub(super) fn save_in(&mut self, folder: &Path) -> Result<(), Failure> {
-        self.record.folder = Some(folder.to_owned());
-        self.outcome.folder = Some(folder.to_owned());
-        let written = Folder::open(folder).and_then(|folder| self.record.save(&folder));
+    pub(super) fn save_in(&mut self, directory: &Path) -> Result<(), Failure> {
+        self.record.directory = Some(directory.to_owned());
+        self.outcome.directory = Some(directory.to_owned());
+        let written = RunDirectory::open(directory).and_then(|directory| self.record.save(&directory));
         written.map_err(|error| Failure::new(error, false))
     }
 

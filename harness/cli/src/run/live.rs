@@ -48,9 +48,9 @@ impl Screen {
 }
 
 impl Progress for Screen {
-    fn begun(&self, _seed: u64, folder: &Path) {
+    fn begun(&self, _seed: u64, directory: &Path) {
         let working_directory = std::env::current_dir().unwrap_or_default();
-        let path = folder.strip_prefix(working_directory).unwrap_or(folder);
+        let path = directory.strip_prefix(working_directory).unwrap_or(directory);
         self.board.line(&format!("directory: {}", path.display()));
     }
 

@@ -26,7 +26,7 @@ const EMPTY_READS: u64 = 3;
 pub(super) fn report(plan: &Plan, record: &RealRun) -> (String, Exit) {
     let nodes = record.nodes.len() as u64;
     let mut out = format!("{} of {}: started and ready\n", count(nodes, "node"), record.details.program);
-    let (ops, reads) = ops(&record.folder.clone().unwrap_or_default().join("history.jsonl"));
+    let (ops, reads) = ops(&record.directory.clone().unwrap_or_default().join("history.jsonl"));
     for (f, nodes) in &ops {
         if reads.find_nothing() && ["read", "txn"].contains(&f.as_str()) {
             let _ =

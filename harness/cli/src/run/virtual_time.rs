@@ -22,7 +22,7 @@ use std::{env, fs, thread};
 use itertools::{EitherOrBoth, Itertools as _};
 use report::exit::{CliError, Exit};
 use report::render::{self, Lines};
-use report::{Board, Finding, Folder, Kind};
+use report::{Board, Finding, Kind, RunDirectory};
 use runner::Plan;
 use runner::results::VirtualTime;
 use runner::virtual_time::{FILES, Machine, programs, start_afresh};
@@ -63,13 +63,15 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
         ..executor.job.clone()
     };
     let request = Request { machine: Machine::new(plan), job };
-    let save = |case: &Case, folder: &Folder| case.save(folder).map_err(|error| internal_error(error.why()));
+    let save = |case: &Case, directory: &RunDirectory| {
+        case.save(directory).map_err(|error| internal_error(error.why()))
+    };
 
     // A run that can't finish under the tracer says nothing about the system, so its verdict is unknown.
     let (mut finished, programs) = match start_machine(executor, &request, Stdio::inherit())? {
         Ok(ended) => ended,
         Err(mut why) => {
-            if let Ok(rescued) = Folder::open(request.machine.rescue_folder())
+            if let Ok(rescued) = RunDirectory::open(request.machine.rescue_directory())
                 && rescued.path().is_dir()
             {
                 save(&case, &rescued)?;
@@ -83,35 +85,35 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
             return Ok(Finished::without_history(executor, plan, doubt));
         }
     };
-    let Some(folder) = finished.outcome.folder.as_deref() else { return Ok(finished) };
-    let folder = Folder::open(folder).map_err(internal_error)?;
+    let Some(directory) = finished.outcome.directory.as_deref() else { return Ok(finished) };
+    let directory = RunDirectory::open(directory).map_err(internal_error)?;
     // A node that crashes at startup leaves no history to compare.
-    if !folder.file(COMPARED_FILES[0]).exists() {
-        save(&case, &folder)?;
+    if !directory.file(COMPARED_FILES[0]).exists() {
+        save(&case, &directory)?;
         return Ok(finished);
     }
-    finished.outcome.checksum = checksum(folder.path()).map_err(internal_error)?;
+    finished.outcome.checksum = checksum(directory.path()).map_err(internal_error)?;
 
     // Verify that the seed really reproduces this run before telling the user so. If the second run is
     // interrupted, ignore its result.
     let mut repetition = None;
     if executor.job.is_trial || !finished.record.findings.is_empty() && executor.job.repeats_failures {
-        let repeated = repeat(executor, &request, &folder)?;
+        let repeated = repeat(executor, &request, &directory)?;
         if !executor.cancel.is_cancelled() {
             repetition = Some(repeated);
         }
     }
     let environment = Environment::new(&variables(executor), &programs);
-    describe(&mut finished, executor, &folder, repetition.as_ref(), &environment);
+    describe(&mut finished, executor, &directory, repetition.as_ref(), &environment);
     let checksum = Some(format!("{:08x}", finished.outcome.checksum));
     let case = Case { checksum, environment: Some(environment), ..case };
-    if let Err(error) = case.save(&folder) {
+    if let Err(error) = case.save(&directory) {
         Board::new().line(&format!("note: the case was not saved: {}", error.why()));
     }
 
     // Save the record again, because the traced process didn't know the checksum or the second run's result.
     finished.record.case = case.to_json().parse().map_err(internal_error)?;
-    if let Err(error) = finished.record.save(&folder) {
+    if let Err(error) = finished.record.save(&directory) {
         Board::new().line(&format!("note: the results were not updated: {error}"));
     }
     Ok(finished)
@@ -177,24 +179,24 @@ fn variables(executor: &Executor) -> Variables {
     variables_for_run(env::vars_os().collect(), executor.job.case.environment.as_ref())
 }
 
-fn checksum(folder: &Path) -> io::Result<u32> {
+fn checksum(directory: &Path) -> io::Result<u32> {
     COMPARED_FILES
         .iter()
-        .try_fold(0, |sum, name| Ok(crc32c::crc32c_append(sum, &fs::read(folder.join(name))?)))
+        .try_fold(0, |sum, name| Ok(crc32c::crc32c_append(sum, &fs::read(directory.join(name))?)))
 }
 
 /// `Ok` if the second run was identical to the first. The error describes the first difference.
 type Repetition = Result<(), String>;
 
-/// Runs the request again, and compares the new output files with the first run's files in `folder`. The new
-/// files are kept only if they differ.
-fn repeat(executor: &Executor, request: &Request, folder: &Folder) -> Result<Repetition, Failure> {
-    let out = folder.file("second-run");
+/// Runs the request again, and compares the new output files with the first run's files in `directory`. The
+/// new files are kept only if they differ.
+fn repeat(executor: &Executor, request: &Request, directory: &RunDirectory) -> Result<Repetition, Failure> {
+    let out = directory.file("second-run");
     let machine = request.machine.rescuing_to(out.clone());
     let again =
         Request { machine, job: Job { out: out.clone(), keep: KeepArg::Never, ..request.job.clone() } };
     let second = match start_machine(executor, &again, Stdio::null())? {
-        Ok((Finished { outcome: report::Outcome { folder: Some(folder), .. }, .. }, _)) => folder,
+        Ok((Finished { outcome: report::Outcome { directory: Some(directory), .. }, .. }, _)) => directory,
         Ok((second, _)) => return Ok(Err(second.record.reason.unwrap_or_default())),
         Err(why) => return Ok(Err(format!("it did not end: {why}"))),
     };
@@ -202,7 +204,7 @@ fn repeat(executor: &Executor, request: &Request, folder: &Folder) -> Result<Rep
     // Report the first line that differs, because later differences usually follow from it.
     for name in COMPARED_FILES {
         let [one, other] =
-            [folder.path(), &second].map(|folder| fs::read(folder.join(name)).unwrap_or_default());
+            [directory.path(), &second].map(|directory| fs::read(directory.join(name)).unwrap_or_default());
         let [one, other] = [&one, &other].map(|bytes| String::from_utf8_lossy(bytes));
         let mut pairs = one.lines().zip_longest(other.lines());
         if let Some((position, pair)) =
@@ -225,7 +227,7 @@ fn repeat(executor: &Executor, request: &Request, folder: &Folder) -> Result<Rep
 fn describe(
     finished: &mut Finished,
     executor: &Executor,
-    folder: &Folder,
+    directory: &RunDirectory,
     repetition: Option<&Repetition>,
     environment: &Environment,
 ) {
@@ -235,7 +237,8 @@ fn describe(
     result.checksum.clone_from(&checksum);
     result.repeated = repetition.map(Result::is_ok);
     result.difference = repetition.cloned().and_then(Result::err);
-    result.replay = executor.job.case.run_command(&executor.job.case.replay_words(&folder.file(case::FILE)));
+    result.replay =
+        executor.job.case.run_command(&executor.job.case.replay_words(&directory.file(case::FILE)));
     result.is_recorded_run = recorded.map(|recorded| *recorded == checksum);
     let sentence = result.repetition();
     let summary = [format!("checksum {checksum}")].into_iter().chain(sentence.clone()).join("; ");

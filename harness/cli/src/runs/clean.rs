@@ -9,7 +9,7 @@ use history::text::count;
 use report::exit::{CliError, Exit};
 use report::past_runs::{PastRun, RunKind, format_size};
 use report::render::{self, Lines};
-use report::{Folder, Verdict};
+use report::{RunDirectory, Verdict};
 use serde_json::{Value, json};
 
 use super::open::{INDEX, is_own_index, write_index};
@@ -106,13 +106,14 @@ fn remove(out: &Path, run: &PastRun) -> io::Result<()> {
 fn update_references(directory: &OutputDirectory, removed: &[&PastRun]) -> Result<(), CliError> {
     let out = &directory.out;
     let remaining = directory.scan()?;
-    for (link, kind) in [(Folder::LATEST, RunKind::Run), (Folder::LATEST_SEARCH, RunKind::Search)] {
+    for (link, kind) in [(RunDirectory::LATEST, RunKind::Run), (RunDirectory::LATEST_SEARCH, RunKind::Search)]
+    {
         let target = fs::read_link(out.join(link)).unwrap_or_default();
         if !removed.iter().any(|run| run.name == target) {
             continue;
         }
         match remaining.iter().rfind(|run| run.kind == kind) {
-            Some(newest) => Folder::open(&out.join(&newest.name))?.link_as(out, link)?,
+            Some(newest) => RunDirectory::open(&out.join(&newest.name))?.link_as(out, link)?,
             None => drop(fs::remove_file(out.join(link))),
         }
     }
@@ -121,7 +122,7 @@ fn update_references(directory: &OutputDirectory, removed: &[&PastRun]) -> Resul
         let group: PathBuf = out.join(run.name.parent().unwrap_or(&run.name));
         // Remove the `latest` symlink in the run's parent directory if it points to the deleted run.
         // `harness maelstrom test` creates these links.
-        let link = group.join(Folder::LATEST);
+        let link = group.join(RunDirectory::LATEST);
         if fs::read_link(&link).is_ok_and(|target| Some(target.as_os_str()) == run.name.file_name()) {
             let _ = fs::remove_file(link);
         }

@@ -12,7 +12,7 @@ use history::text::count;
 use report::exit::{CliError, Exit};
 use report::past_runs::{self, PastRun, format_size};
 use report::words::truncate;
-use report::{Folder, render};
+use report::{RunDirectory, render};
 use serde_json::{Value, json};
 
 pub(crate) use self::clean::{CleanArgs, clean};
@@ -59,7 +59,8 @@ impl OutputDirectory {
 /// exists is left unchanged.
 pub(crate) fn resolve(path: &mut PathBuf, out: Option<&Path>) {
     let in_output = out.unwrap_or(Path::new(DEFAULT_OUT)).join(&*path);
-    let is_link = [Folder::LATEST, Folder::LATEST_SEARCH].iter().any(|link| path.starts_with(link));
+    let is_link =
+        [RunDirectory::LATEST, RunDirectory::LATEST_SEARCH].iter().any(|link| path.starts_with(link));
     if !path.exists() && (is_link || in_output.exists()) {
         *path = in_output;
     }

@@ -8,7 +8,7 @@ use clap::Args;
 use history::printable;
 use report::exit::{CliError, Exit};
 use report::past_runs::{self, PastRun};
-use report::{Folder, overwrite, render};
+use report::{RunDirectory, overwrite, render};
 
 use super::{OutputDirectory, resolve};
 
@@ -87,7 +87,7 @@ pub(super) fn write_index(out: &Path, runs: &[PastRun]) -> Result<PathBuf, CliEr
             path.display()
         )));
     }
-    Folder::open(out)?.write(INDEX, past_runs::index(&out.to_string_lossy(), runs))?;
+    RunDirectory::open(out)?.write(INDEX, past_runs::index(&out.to_string_lossy(), runs))?;
     Ok(path)
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use report::Folder;
+use report::RunDirectory;
 use report::exit::{CliError, Exit};
 
 use super::{OutputDirectory, resolve};
@@ -15,7 +15,7 @@ use crate::run_summary::summary;
 Example:   harness show latest --verbose")]
 pub(crate) struct ShowArgs {
     /// A run directory, a name from `harness runs`, or `latest`
-    #[arg(value_name = "RUN", default_value = Folder::LATEST)]
+    #[arg(value_name = "RUN", default_value = RunDirectory::LATEST)]
     run: PathBuf,
 
     #[command(flatten)]

@@ -10,7 +10,7 @@ use itertools::Itertools as _;
 use report::exit::CliError;
 use report::recheck::SavedFinding;
 use report::words::{program, quote};
-use report::{Finding, Folder, Kind, Naming, Outcome, RunRecord, SavedEngine, Severity, Verdict};
+use report::{Finding, Kind, Naming, Outcome, RunDirectory, RunRecord, SavedEngine, Severity, Verdict};
 
 use super::further_faults::{without_damage, without_known_faults};
 use super::process::Ended;
@@ -302,7 +302,7 @@ impl KnownFindings {
             };
             let matches = self.matches(&case, &outcome)?;
             if has_new_bug(&outcome, &matches) {
-                case.file = outcome.folder.as_ref().map(|folder| folder.join(case::FILE));
+                case.file = outcome.directory.as_ref().map(|directory| directory.join(case::FILE));
                 return Ok(Repetition::Failed(Box::new((case, outcome))));
             }
             self.move_out(&matches, 0, &mut outcome);
@@ -358,7 +358,7 @@ impl KnownFindings {
 fn unreduced_error(directory: &Path, saved: &SavedFinding) -> CliError {
     let harness = program();
     let path = directory.to_string_lossy();
-    let fix = if Folder::results_metadata(directory).is_some() {
+    let fix = if RunDirectory::results_metadata(directory).is_some() {
         format!("run `{harness} reduce {}`", quote(&path))
     } else {
         format!(

@@ -45,10 +45,10 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use report::exit::{CliError, Exit};
-use report::flags::{LONGEST, seconds, writable_folder};
+use report::flags::{LONGEST, seconds, writable_directory};
 use report::series::{Series, seeds};
 use report::words::{program, quote};
-use report::{Board, Folder, Rule, threads};
+use report::{Board, Rule, RunDirectory, threads};
 use runner::{Password, Plan};
 
 use self::calibration::Calibration;
@@ -80,7 +80,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     }
     let output = &destination.output;
     output.reports.check()?;
-    writable_folder("--out", &destination.out)?;
+    writable_directory("--out", &destination.out)?;
     let budget = seconds("--for", args.budget, LONGEST)?;
     let reduce_for = seconds("--reduce-for", args.reduce_for, LONGEST)?;
     let mut case = Case::from_args(&args.run)?;
@@ -102,8 +102,8 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let definition =
         mix.definition(seeds.clone(), budget, &args.ignore, &known, rule_for(&mix)).within(budget);
     // Create the search directory. With `--part`, `Series` creates it instead.
-    let directory = part.is_none().then(|| Folder::begin_search(&destination.out)).transpose()?;
-    let out = directory.as_ref().map_or(destination.out.as_path(), Folder::path);
+    let directory = part.is_none().then(|| RunDirectory::begin_search(&destination.out)).transpose()?;
+    let out = directory.as_ref().map_or(destination.out.as_path(), RunDirectory::path);
     let mut series = Series::open(out, definition, part, &|| mix.inputs())?;
     let seeds_flag = given.map_or_else(|| format!("--seed {first}"), |seeds| format!("--seeds {seeds:?}"));
     series.set_command(command(&case, args, &seeds_flag));

@@ -26,7 +26,7 @@ pub(super) fn print_json(
 ) -> Result<(), CliError> {
     let totals = summary.totals();
     let finding = |(signature, group): (&String, &Group)| {
-        let Example { seed, kind, sentence, evidence, repeat, folder, .. } = &group.smallest;
+        let Example { seed, kind, sentence, evidence, repeat, directory, .. } = &group.smallest;
         json!({
             "name": signature,
             "kind": kind,
@@ -35,7 +35,7 @@ pub(super) fn print_json(
             "runs": group.seeds.len(),
             "seed": seed,
             "repeat": repeat,
-            "folder": folder.as_deref().map(Path::to_string_lossy),
+            "folder": directory.as_deref().map(Path::to_string_lossy),
             "reduction": reductions.get(signature).map(Reduction::object),
             "real_time": attempts.get(signature),
         })

@@ -50,7 +50,7 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
     if !rerun_has_bug
         && findings.iter().any(|finding| first.findings().any(|own| own.signature == finding.signature))
     {
-        second.folder = first.folder.take();
+        second.directory = first.directory.take();
     }
     second.set_findings(findings);
     Ended::Outcome(second)

@@ -113,7 +113,7 @@ fn drop_ops(reducer: &mut Reducer<'_, Tries<'_>>) {
     let failed = &reducer.run().failed[0];
     let record = hints_of(failed);
     let witness = record.as_ref().and_then(|record| record.details.witness());
-    let lists = ops::suspects(&failed.folder.clone().unwrap_or_default(), witness);
+    let lists = ops::suspects(&failed.directory.clone().unwrap_or_default(), witness);
     let Some(list) = lists.iter().find(|ops| reducer.attempt(SEEDS, |case| case.set_ops(ops))) else {
         return;
     };

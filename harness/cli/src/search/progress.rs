@@ -12,7 +12,7 @@ use history::text::count;
 use report::render::abridged;
 use report::signals::is_interrupted;
 use report::words::quote;
-use report::{Board, Folder, Outcome, Verdict};
+use report::{Board, Outcome, RunDirectory, Verdict};
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -48,7 +48,7 @@ impl Announcer {
                 self.board.line(&format!("  {}", abridged(sentence)));
             }
         }
-        let report = run.join(Folder::PAGE);
+        let report = run.join(RunDirectory::PAGE);
         if signatures.len() > known && report.is_file() {
             self.board.line(&format!("  report: {}", relative(&report)));
         }

@@ -51,8 +51,8 @@ pub(super) fn try_findings(
     // Take the secret settings from the command line, because saved cases omit them.
     let secrets = RunFlags { settings: original.unsaved_settings(), ..RunFlags::default() };
     for (signature, group) in &totals.failures {
-        let Some(folder) = &group.smallest.folder else { continue };
-        let mut case = Case::read(folder)?;
+        let Some(directory) = &group.smallest.directory else { continue };
+        let mut case = Case::read(directory)?;
         if !case.flags().virtual_time {
             continue;
         }

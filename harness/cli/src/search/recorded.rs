@@ -8,7 +8,7 @@ use runner::{Observed, RealRun};
 
 /// Reads the record of a run. Returns `None` if the run ended before it had a directory.
 pub(super) fn record_of(outcome: &Outcome) -> Result<Option<RealRun>, CliError> {
-    Ok(outcome.folder.as_deref().map(Observed::read).transpose()?)
+    Ok(outcome.directory.as_deref().map(Observed::read).transpose()?)
 }
 
 /// Returns how long clients and faults were active.

@@ -23,7 +23,7 @@ use report::flags::{LONGEST, seconds};
 use report::formats::TestCase;
 use report::recheck::SavedFinding;
 use report::signals::is_interrupted;
-use report::{Finding, Folder, Kind, Outcome, SavedEngine, Verdict, render, threads};
+use report::{Finding, Kind, Outcome, RunDirectory, SavedEngine, Verdict, render, threads};
 use runner::{Observed, Password, Plan, RealRun};
 use serde_json::json;
 
@@ -57,7 +57,7 @@ const MAX_LISTED_OPS: usize = 20;
 /// The reducer's input: a failed run, and the finding that each smaller case must reproduce.
 pub(super) struct Original<'a> {
     pub(super) case: Case,
-    pub(super) folder: &'a Path,
+    pub(super) directory: &'a Path,
     pub(super) target: Target,
     /// True if this run gets a bug report even if the finding doesn't appear again.
     pub(super) must_report: bool,
@@ -68,20 +68,20 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     let output = &args.output;
     output.reports.check()?;
     let budget = seconds("--for", args.budget, LONGEST)?;
-    if Folder::results_metadata(&args.folder).is_none() {
-        let path = args.folder.display();
+    if RunDirectory::results_metadata(&args.directory).is_none() {
+        let path = args.directory.display();
         return Err(CliError::usage(format_args!(
             "{path}: expected the directory of a run that has finished"
         )));
     }
-    let recorded = Observed::read(&args.folder)?;
+    let recorded = Observed::read(&args.directory)?;
     if recorded.verdict == Verdict::Valid {
-        let folder = args.folder.display();
+        let directory = args.directory.display();
         return Err(CliError::usage(format_args!(
-            "{folder}: this run is valid, so there is nothing to reduce"
+            "{directory}: this run is valid, so there is nothing to reduce"
         )));
     }
-    let saved = Case::read(&args.folder)?;
+    let saved = Case::read(&args.directory)?;
     let mut case = saved.clone();
     case.apply(&RunFlags { virtual_time: case.flags().virtual_time, ..RunFlags::default() })?;
     case.retarget(&saved)?;
@@ -91,9 +91,9 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     case.generated.fail_fast |= kind == Kind::History && recorded.findings.len() <= 1;
     use_threads(args.threads, &resolve(&case)?)?;
 
-    let original = Original { case, folder: &args.folder, target, must_report: false };
+    let original = Original { case, directory: &args.directory, target, must_report: false };
     // Mark the run as in use, so that `harness clean` doesn't delete it during the reduction.
-    let run = Folder::open(&args.folder)?.in_use();
+    let run = RunDirectory::open(&args.directory)?.in_use();
     let reduction = reduce_run(original, &run.file("reduced"), &launcher, budget)?;
     let finding = reduction.finding();
     let verdict = if finding.is_some() { Verdict::Invalid } else { Verdict::Unknown };
@@ -103,7 +103,7 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
         });
         render::json(&json!({ "verdict": verdict, "finding": finding, "reduction": reduction.object() }))?;
     } else {
-        output.print_summary("", &reduction.summary(&args.folder))?;
+        output.print_summary("", &reduction.summary(&args.directory))?;
     }
     let case = TestCase::new("the reduced run", verdict, &reduction.sentence());
     output.report("harness reduce", vec![case], Ok(verdict.into()))
@@ -133,7 +133,7 @@ pub(super) fn reduce_run(
     launcher: &Launcher,
     budget: Duration,
 ) -> Result<Reduction, CliError> {
-    let Original { mut case, folder: run, target, must_report } = original;
+    let Original { mut case, directory: run, target, must_report } = original;
     case.generated.fail_on_crash = true;
     let recorded = Observed::read(run)?;
     let (candidate, plan) = first_candidate(&case, &recorded)?;
@@ -146,10 +146,10 @@ pub(super) fn reduce_run(
     };
 
     let name = report.file_name().unwrap_or_default().to_string_lossy();
-    let folder = Folder::create(report.parent().unwrap_or(run), &name)?;
+    let directory = RunDirectory::create(report.parent().unwrap_or(run), &name)?;
     // Store the reducer's runs next to the bug report instead of inside it, because they contain node data.
     // After an error, they are left in place for `harness heal`.
-    let mut scratch = folder.path().to_owned();
+    let mut scratch = directory.path().to_owned();
     scratch.as_mut_os_string().push("-runs");
     let tries = Tries::new(&plan, launcher, &scratch, threads::count(), target, &recorded);
     let faults_left = AtomicUsize::new(candidate.steps.len());
@@ -181,12 +181,12 @@ pub(super) fn reduce_run(
         smallest.map(measure).transpose()
     })?;
     let Some((mut candidate, mut outcome, saved)) = smallest else {
-        drop(fs::remove_dir_all(folder.path()));
+        drop(fs::remove_dir_all(directory.path()));
         drop(fs::remove_dir_all(&scratch));
         return Ok(reduction);
     };
 
-    let reduced_run = outcome.folder.clone().unwrap_or_default();
+    let reduced_run = outcome.directory.clone().unwrap_or_default();
     // Use an empty record if the cluster didn't start and so wrote none.
     let results = record_of(&outcome)?
         .unwrap_or_else(|| Observed::default().into_record(&plan.layout, outcome.seed, Verdict::Invalid));
@@ -221,20 +221,20 @@ pub(super) fn reduce_run(
         run: &reduced_run,
         results: &results,
     };
-    report.write(&folder)?;
+    report.write(&directory)?;
     remove_other_tries(&scratch, &reduced_run);
 
     let size = Size::new(&candidate, &plan, &results);
-    reduction.repeat = case.run_command(&case.with_absolute_paths().replay_words(folder.path()));
+    reduction.repeat = case.run_command(&case.with_absolute_paths().replay_words(directory.path()));
     reduction.after =
-        Some(Reduced { size, outcome, folder: folder.path().to_owned(), steps, rate: saved.rate });
+        Some(Reduced { size, outcome, directory: directory.path().to_owned(), steps, rate: saved.rate });
     Ok(reduction)
 }
 
 fn outcome_of(run: &RealRun) -> Outcome {
     let mut outcome = Outcome::default();
     outcome.set_findings(run.findings.clone());
-    outcome.folder.clone_from(&run.folder);
+    outcome.directory.clone_from(&run.directory);
     outcome
 }
 
@@ -358,7 +358,7 @@ fn remove_other_tries(scratch: &Path, kept_run: &Path) {
 /// run recorded. Also returns the plan of `case`.
 pub(super) fn first_candidate(case: &Case, recorded: &RealRun) -> Result<(Candidate, Plan), CliError> {
     let plan = resolve(case)?;
-    let run = recorded.folder.clone().unwrap_or_default();
+    let run = recorded.directory.clone().unwrap_or_default();
     let roles = plan.layout.roles().clone();
     let faults = &plan.faults;
     let steps = if recorded.faults.is_empty() && !run.join("history.jsonl").exists() {

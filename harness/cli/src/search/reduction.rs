@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use history::text::count;
 use report::recheck::FailureRate;
-use report::{Example, Finding, Folder, Outcome, TerminalSummary, Verdict};
+use report::{Example, Finding, Outcome, RunDirectory, TerminalSummary, Verdict};
 use runner::{Plan, RealRun};
 use serde_json::{Value, json};
 
@@ -33,7 +33,7 @@ pub(super) struct Reduced {
     /// The outcome of one failed run of this case. That run's directory is not deleted.
     pub(super) outcome: Outcome,
     /// The directory of the bug report.
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     /// The reproduction steps as sentences: the faults, and the operations if there are only a few.
     pub(super) steps: Vec<String>,
     /// How often the case fails with other seeds and timing. `None` if the measurement was interrupted.
@@ -164,8 +164,8 @@ impl Reduction {
                     "the failure may depend on timing; try again, or reduce another run that has it",
                 );
             }
-            if original.join(Folder::PAGE).is_file() {
-                summary.file_of_run("report", original, Folder::PAGE);
+            if original.join(RunDirectory::PAGE).is_file() {
+                summary.file_of_run("report", original, RunDirectory::PAGE);
             }
             summary.command("repeat", &self.repeat);
             return summary;
@@ -181,9 +181,9 @@ impl Reduction {
         let real_original = original.canonicalize().unwrap_or_default();
         let as_given = |path: &Path| original.join(path.strip_prefix(&real_original).unwrap_or(path));
         if let Some(report) = after.run_report() {
-            summary.file_of_run("report", &as_given(report.parent().unwrap_or(&report)), Folder::PAGE);
+            summary.file_of_run("report", &as_given(report.parent().unwrap_or(&report)), RunDirectory::PAGE);
         }
-        summary.path("bug report", &as_given(&after.folder).join(bug_report::FILE));
+        summary.path("bug report", &as_given(&after.directory).join(bug_report::FILE));
         summary.command("repeat", &self.repeat);
         summary
     }
@@ -200,7 +200,7 @@ impl Reduction {
             "steps": after.map(|after| &after.steps),
             "runs": rate.map_or(0, |rate| rate.runs),
             "failed_runs": rate.map(|rate| rate.failed),
-            "report": after.map(|after| text(after.folder.join(bug_report::FILE))),
+            "report": after.map(|after| text(after.directory.join(bug_report::FILE))),
             "run_report": after.and_then(Reduced::run_report).map(text),
             "repeat": self.repeat,
             "ran_out_of_time": self.ending == Ending::OutOfTime,
@@ -212,8 +212,8 @@ impl Reduction {
     pub(super) fn update(&self, example: &mut Example, recorded_path: impl Fn(&Path) -> PathBuf) {
         example.reduction = Some(self.sentence());
         let (Some(after), Some(finding)) = (&self.after, self.finding()) else { return };
-        example.folder = Some(recorded_path(&after.folder));
-        example.reduced_run = after.outcome.folder.as_deref().map(recorded_path);
+        example.directory = Some(recorded_path(&after.directory));
+        example.reduced_run = after.outcome.directory.as_deref().map(recorded_path);
         example.minimized = self.has_failed_again();
         if example.minimized {
             example.ops = after.outcome.ops;
@@ -235,7 +235,7 @@ impl Reduction {
 impl Reduced {
     /// Returns the path of the reduced run's HTML report. There may be none if the cluster didn't start.
     fn run_report(&self) -> Option<PathBuf> {
-        Some(self.outcome.folder.as_ref()?.join(Folder::PAGE)).filter(|report| report.is_file())
+        Some(self.outcome.directory.as_ref()?.join(RunDirectory::PAGE)).filter(|report| report.is_file())
     }
 }
 

@@ -12,7 +12,7 @@ use itertools::Itertools as _;
 use report::exit::CliError;
 use report::series::{Engine, Series};
 use report::signals::is_interrupted;
-use report::{Board, Example, Finding, Folder, Kind, Outcome, Severity, Verdict};
+use report::{Board, Example, Finding, Kind, Outcome, RunDirectory, Severity, Verdict};
 
 use super::admission::{Admission, Ticket};
 use super::ignore::IgnoreList;
@@ -135,7 +135,7 @@ impl<'a> Search<'a> {
     fn run_case(
         &self,
         seed: u64,
-        folder: &Path,
+        directory: &Path,
         ticket: &mut Option<Ticket<'_>>,
     ) -> Result<(Case, Ended), CliError> {
         let must_stop = || self.must_stop();
@@ -144,7 +144,7 @@ impl<'a> Search<'a> {
             if self.mix.is_sweep(&case) {
                 case.earlier_requests.clone_from(&self.sweeps().table);
             }
-            self.launcher.run_unfiltered(Job::new(case, folder.to_owned(), self.keep), &must_stop)
+            self.launcher.run_unfiltered(Job::new(case, directory.to_owned(), self.keep), &must_stop)
         };
         let mut case = self.choose_case(seed)?;
         let mut response = run(&case)?;
@@ -174,7 +174,7 @@ impl<'a> Search<'a> {
             let is_futile = self.sweeps().is_futile();
             if is_futile && has_no_bug && self.skips_sweep(seed) {
                 board.line("note: skipping faults at requests, because a whole run found no request to hit");
-                return self.run_case(seed, folder, ticket);
+                return self.run_case(seed, directory, ticket);
             }
         }
         // If an operation never succeeded in a short run, repeat the run at full length. The operation may
@@ -193,8 +193,9 @@ impl<'a> Search<'a> {
             &must_stop,
         );
         if let Some(real) = real_time::case_for_rerun(&case, &response.ended) {
-            let ended =
-                self.launcher.run(Job::new(real.clone(), folder.join("real-time"), self.keep), &must_stop)?;
+            let ended = self
+                .launcher
+                .run(Job::new(real.clone(), directory.join("real-time"), self.keep), &must_stop)?;
             if real_time::has_bug(&ended) {
                 return Ok((real, ended));
             }
@@ -245,12 +246,12 @@ impl<'a> Search<'a> {
 
     /// Returns the case that was run for a seed. A resumed search no longer has it in memory, and may have a
     /// different calibration, so it reads the generated flags from the run's directory.
-    fn case_of(&self, seed: u64, folder: Option<&Path>) -> Result<Case, CliError> {
+    fn case_of(&self, seed: u64, directory: Option<&Path>) -> Result<Case, CliError> {
         if let Some(case) = self.cases.lock().unwrap_or_else(PoisonError::into_inner).get(&seed) {
             return Ok(case.clone());
         }
         let mut case = self.mix.case(seed)?;
-        if let Some(saved) = folder.and_then(|folder| Case::read(folder).ok()) {
+        if let Some(saved) = directory.and_then(|directory| Case::read(directory).ok()) {
             case.generated = saved.generated;
         }
         Ok(case)
@@ -300,19 +301,19 @@ impl<'a> Search<'a> {
         // original run.
         let skips_after_interrupt = is_interrupted() || series.is_part();
         for (number, (signature, group)) in numbered {
-            let Example { seed, folder, minimized, reduced_run, .. } = group.smallest;
-            let Some(folder) = folder else { continue };
+            let Example { seed, directory, minimized, reduced_run, .. } = group.smallest;
+            let Some(directory) = directory else { continue };
             if minimized || reduced_run.is_some() || (skips_after_interrupt && is_interrupted()) {
                 continue;
             }
 
             // Start with the smallest run that has this finding.
-            let run = if series.is_part() { series.out().join(folder) } else { folder };
+            let run = if series.is_part() { series.out().join(directory) } else { directory };
             let report = series.out().join(format!("finding-{number}"));
-            let reduce = |seed, folder: &Path, must_report| {
+            let reduce = |seed, directory: &Path, must_report| {
                 let original = Original {
-                    case: self.case_of(seed, Some(folder))?,
-                    folder,
+                    case: self.case_of(seed, Some(directory))?,
+                    directory,
                     target: Target::Signature(signature.clone()),
                     must_report,
                 };
@@ -327,15 +328,18 @@ impl<'a> Search<'a> {
             // If the smallest run doesn't fail again, it may have depended on lucky timing, so try other runs
             // with the same finding. The last run tried gets a bug report even if it doesn't fail again.
             let others = group.seeds.iter().filter(|other| **other != seed).filter_map(|other| {
-                Some((*other, run_directory(series.out(), *other).join(Folder::LATEST).canonicalize().ok()?))
+                Some((
+                    *other,
+                    run_directory(series.out(), *other).join(RunDirectory::LATEST).canonicalize().ok()?,
+                ))
             });
             let mut others = others.take(MAX_REDUCED_RUNS - 1).peekable();
             let mut reduction = reduce(seed, &run, others.peek().is_none())?;
-            while let Some((other, folder)) = others.next() {
+            while let Some((other, directory)) = others.next() {
                 if reduction.has_failed_again() || is_interrupted() {
                     break;
                 }
-                reduction = reduce(other, &folder, others.peek().is_none())?;
+                reduction = reduce(other, &directory, others.peek().is_none())?;
             }
             if !(is_interrupted() && series.is_part()) {
                 let mut example = series.totals().failures[&signature].smallest.clone();
@@ -360,20 +364,20 @@ impl Engine for Search<'_> {
         let Some(ticket) = self.admission.admit(seed, &is_too_late) else {
             return Ok((Ended::NotStarted, BTreeSet::new()));
         };
-        let folder = run_directory(out, seed);
+        let directory = run_directory(out, seed);
         let mut ticket = Some(ticket);
-        let (mut case, mut ended) = self.run_case(seed, &folder, &mut ticket)?;
-        let mut shown = folder.join(Folder::LATEST);
+        let (mut case, mut ended) = self.run_case(seed, &directory, &mut ticket)?;
+        let mut shown = directory.join(RunDirectory::LATEST);
         if let Ended::Outcome(outcome) = &mut ended {
-            let original = outcome.folder.clone();
-            let out = folder.join("without-known-faults");
+            let original = outcome.directory.clone();
+            let out = directory.join("without-known-faults");
             self.mix.add_coverage(&case, outcome);
             self.known.separate(seed, &mut case, outcome, &|case| self.repeat(case, &out))?;
             if has_single_node(&case) {
                 outcome.finding.iter_mut().chain(&mut outcome.other_findings).for_each(mention_single_node);
             }
-            if outcome.folder != original {
-                shown = out.join(Folder::LATEST);
+            if outcome.directory != original {
+                shown = out.join(RunDirectory::LATEST);
             }
         }
         drop(ticket);
@@ -387,12 +391,12 @@ impl Engine for Search<'_> {
         let mut kinds = BTreeSet::new();
         match &mut ended {
             Ended::Outcome(outcome) => {
-                kinds = outcome.folder.as_deref().map_or_default(line_kinds);
+                kinds = outcome.directory.as_deref().map_or_default(line_kinds);
                 outcome.notes.extend(self.unsupported.notes());
                 self.ignored.apply(outcome);
                 is_kept = self.is_worth_keeping(outcome);
                 if !is_kept {
-                    outcome.folder = None;
+                    outcome.directory = None;
                 }
                 self.announcer.announce(seed, outcome, &shown);
                 let is_invalid = outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Invalid);
@@ -405,7 +409,7 @@ impl Engine for Search<'_> {
         }
         if !is_kept {
             // Ignore errors, because a leftover directory only wastes space.
-            drop(fs::remove_dir_all(folder));
+            drop(fs::remove_dir_all(directory));
         }
         Ok((ended, kinds))
     }

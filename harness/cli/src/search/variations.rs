@@ -261,8 +261,8 @@ impl RunVariations {
                 // `missed_request` and `Survey` check the faults that matter.
                 allow_missed_steps(&mut outcome);
                 // Use `--replay` in the repeat command, because flags can't express a variation's schedule.
-                if let Some(folder) = &outcome.folder {
-                    outcome.repeat = case.run_command(&case.replay_words(folder));
+                if let Some(directory) = &outcome.directory {
+                    outcome.repeat = case.run_command(&case.replay_words(directory));
                 }
                 Ok(Some(*outcome))
             }

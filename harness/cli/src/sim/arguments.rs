@@ -8,7 +8,7 @@ use std::time::Duration;
 use history::text::count;
 use nemesis::{Kind, LinkConditions, Schedule};
 use report::exit::CliError;
-use report::flags::{of, writable_folder};
+use report::flags::{of, writable_directory};
 use report::series::seeds;
 use report::words::quote;
 use sim::{Plan, System};
@@ -108,7 +108,7 @@ impl Arguments {
             plan.set_option(name, value)
                 .map_err(|why| CliError::usage(format_args!("--set {}: {why}", option.escape_debug())))?;
         }
-        writable_folder("--out", &args.destination.out)?;
+        writable_directory("--out", &args.destination.out)?;
         Ok(Arguments {
             plan,
             seeds,

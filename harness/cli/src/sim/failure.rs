@@ -8,7 +8,7 @@ use report::exit::CliError;
 use report::render::{Lines, abridged};
 use report::signals::stop_on_signal;
 use report::words::{program, quote};
-use report::{Board, Example, Folder, FolderError, RunRecord, Synopsis};
+use report::{Board, DirectoryError, Example, RunDirectory, RunRecord, Synopsis};
 use serde_json::{Value, json};
 use sim::{NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
 
@@ -27,7 +27,7 @@ const SMALL_TRACE_FILE: &str = "small-trace.txt";
 
 /// A saved failure, with its reduced case and description.
 pub(super) struct Failure {
-    folder: Folder,
+    directory: RunDirectory,
     shrunk: Option<Shrunk>,
     synopsis: Synopsis,
     reduction: Option<String>,
@@ -61,28 +61,28 @@ pub(super) fn investigate(
         recorded.result = result.clone();
     }
     recorded.result.outcome.clone_from(outcome);
-    let folder = save(arguments, out, seed, &recorded)?;
+    let directory = save(arguments, out, seed, &recorded)?;
     let attempt =
-        arguments.shrinks.then(|| shrink(arguments, seed, selected, &folder, &board)).transpose()?;
+        arguments.shrinks.then(|| shrink(arguments, seed, selected, &directory, &board)).transpose()?;
     let reduction = attempt.as_ref().map(|attempt| describe_reduction(attempt, result));
     let shrunk = attempt.and_then(Result::ok);
-    let script_lines = shrunk.as_ref().map(|shrunk| export_script(shrunk, &folder)).transpose()?;
+    let script_lines = shrunk.as_ref().map(|shrunk| export_script(shrunk, &directory)).transpose()?;
 
     // Show the reduced run if there is one, and otherwise the original run.
     let shown = shrunk.as_ref().map_or(&recorded, |shrunk| &shrunk.recorded);
     board.state(|| "measuring how often it fails".to_owned());
     let plan = &arguments.plan;
     let coverage = series::coverage(plan.system, plan.nodes, &shown.result);
-    save_finding(arguments, seed, &selected.signature(), &coverage, &folder)?;
+    save_finding(arguments, seed, &selected.signature(), &coverage, &directory)?;
     board.end();
     let synopsis =
         synopsis(shown, shrunk.as_ref().map(|shrunk| &shrunk.file.settings)).map_err(CliError::internal)?;
     let steps = shrunk.as_ref().map_or_default(|shrunk| describe::steps(&shrunk.file, &shown.result));
     let mut record = record::of_failure(arguments, seed, result, selected);
     record.reason = Some(reason.clone());
-    record.folder = Some(folder.path().to_owned());
+    record.directory = Some(directory.path().to_owned());
     let repeat = &record.commands.repeat;
-    let replay = format!("{} sim --replay {}", program(), quoted_path(&folder, REPLAY_FILE));
+    let replay = format!("{} sim --replay {}", program(), quoted_path(&directory, REPLAY_FILE));
     let context = Context {
         title: format!(
             "{}, {}, seed {seed}, simulated",
@@ -97,7 +97,7 @@ pub(super) fn investigate(
         trace_file: if shrunk.is_some() { SMALL_TRACE_FILE } else { TRACE_FILE },
         repeat: if shrunk.is_some() { &replay } else { repeat },
     };
-    folder.write(Folder::PAGE, page(shown, &context).map_err(CliError::internal)?)?;
+    directory.write(RunDirectory::PAGE, page(shown, &context).map_err(CliError::internal)?)?;
 
     let mut details = Lines::default();
     details.add(&reason);
@@ -109,7 +109,7 @@ pub(super) fn investigate(
         }
         details.add_whole(format_args!("repeat the reduced run: {replay}"));
     }
-    let trace_file = folder.file(context.trace_file);
+    let trace_file = directory.file(context.trace_file);
     let trace =
         describe::trace(shown.result.trace.as_deref().unwrap_or_default(), &trace_file.to_string_lossy());
     let details = format!("{details}{}trace:\n{trace}", script_lines.unwrap_or_default());
@@ -120,11 +120,11 @@ pub(super) fn investigate(
         "witness": witness(outcome),
         "ops": result.counts.all(),
         "faults": result.faults.len(),
-        "folder": folder.path().to_string_lossy(),
+        "folder": directory.path().to_string_lossy(),
         "repeat": repeat,
-        "shrunk": shrunk.as_ref().map(|shrunk| object_of(shrunk, &folder, &replay)),
+        "shrunk": shrunk.as_ref().map(|shrunk| object_of(shrunk, &directory, &replay)),
     });
-    Ok(Failure { folder, shrunk, synopsis, reduction, steps, record, details, object })
+    Ok(Failure { directory, shrunk, synopsis, reduction, steps, record, details, object })
 }
 
 /// Reduces the run of a seed, and saves the result.
@@ -132,7 +132,7 @@ fn shrink(
     arguments: &Arguments,
     seed: u64,
     failure: &sim::Failure,
-    folder: &Folder,
+    directory: &RunDirectory,
     board: &Board,
 ) -> Result<Result<Shrunk, NotShrunk>, CliError> {
     let mut progress = |ops: usize, faults, _| {
@@ -141,19 +141,20 @@ fn shrink(
         });
     };
     let shrunk = arguments.plan.shrink_failure(seed, Some(failure), &mut progress, stop_on_signal());
-    shrunk.iter().try_for_each(|shrunk| save_shrunk(folder, shrunk))?;
+    shrunk.iter().try_for_each(|shrunk| save_shrunk(directory, shrunk))?;
     Ok(shrunk)
 }
 
 /// Saves a reduced run as a Raft test script, if possible. Returns a message with the command to run it, or
 /// the reason why there is no script.
-fn export_script(shrunk: &Shrunk, folder: &Folder) -> Result<String, CliError> {
+fn export_script(shrunk: &Shrunk, directory: &RunDirectory) -> Result<String, CliError> {
     let script = match shrunk.script(stop_on_signal()) {
         Ok(script) => script,
         Err(why) => return Ok(format!("no script: {why}\n")),
     };
-    folder.write("script.txt", &script)?;
-    let mut lines = format!("as a Raft script: {} script {}\n", program(), quoted_path(folder, "script.txt"));
+    directory.write("script.txt", &script)?;
+    let mut lines =
+        format!("as a Raft script: {} script {}\n", program(), quoted_path(directory, "script.txt"));
     if !script.contains(&shrunk.recorded.result.outcome.to_string()) {
         lines.push_str("the script violates the same property in a different way\n");
     }
@@ -184,12 +185,16 @@ fn describe_reduction(attempt: &Result<Shrunk, NotShrunk>, original: &RunResult)
     }
 }
 
-fn quoted_path(folder: &Folder, name: &str) -> String {
-    quote(&folder.file(name).to_string_lossy())
+fn quoted_path(directory: &RunDirectory, name: &str) -> String {
+    quote(&directory.file(name).to_string_lossy())
 }
 
-fn object_of(Shrunk { file, recorded, ops, faults, .. }: &Shrunk, folder: &Folder, again: &str) -> Value {
-    let path = |name: &str| folder.file(name).to_string_lossy().into_owned();
+fn object_of(
+    Shrunk { file, recorded, ops, faults, .. }: &Shrunk,
+    directory: &RunDirectory,
+    again: &str,
+) -> Value {
+    let path = |name: &str| directory.file(name).to_string_lossy().into_owned();
     json!({
         "ops": ops,
         "faults": faults,
@@ -207,7 +212,7 @@ impl Failure {
     /// Fills in the series' `example` for this failure: its directory, its synopsis, and the reduced run if
     /// there is one.
     pub(super) fn describe_in(&self, example: &mut Example) {
-        example.folder = Some(self.folder.path().to_owned());
+        example.directory = Some(self.directory.path().to_owned());
         example.synopsis = Some(self.synopsis.clone());
         example.reduction.clone_from(&self.reduction);
         example.repeat.clone_from(&self.record.commands.repeat);
@@ -232,7 +237,7 @@ impl Failure {
         summary["bad"] = self.object.clone();
         summary["reason"] = json!(self.record.reason);
         self.record.add_to_summary(summary);
-        Ok(self.folder.save_summary(summary)?)
+        Ok(self.directory.save_summary(summary)?)
     }
 }
 
@@ -243,26 +248,31 @@ fn witness(outcome: &RunOutcome) -> Value {
     }
 }
 
-fn save(arguments: &Arguments, out: &Path, seed: u64, recorded: &RecordedRun) -> Result<Folder, FolderError> {
+fn save(
+    arguments: &Arguments,
+    out: &Path,
+    seed: u64,
+    recorded: &RecordedRun,
+) -> Result<RunDirectory, DirectoryError> {
     let faults = match &arguments.schedule {
         Some(_) => "schedule".to_owned(),
         None => faults_flag(&arguments.kinds).replace(',', "+"),
     };
     let group = format!("sim-{}-{}-{faults}", arguments.plan.system.name(), arguments.plan.workload.name());
-    let folder = Folder::begin_run(out, &group, &seed.to_string())?;
-    folder.write("history.jsonl", &recorded.history)?;
+    let directory = RunDirectory::begin_run(out, &group, &seed.to_string())?;
+    directory.write("history.jsonl", &recorded.history)?;
     let steps: Vec<Step> = recorded.result.faults.iter().cloned().map(Step::from).collect();
-    folder.write("schedule.toml", for_simulator(&Schedule::from(steps).to_toml()))?;
-    folder.write(TRACE_FILE, recorded.result.trace.as_deref().unwrap_or_default())?;
-    Ok(folder)
+    directory.write("schedule.toml", for_simulator(&Schedule::from(steps).to_toml()))?;
+    directory.write(TRACE_FILE, recorded.result.trace.as_deref().unwrap_or_default())?;
+    Ok(directory)
 }
 
 /// Saves the reduced run beside the original one.
-fn save_shrunk(folder: &Folder, shrunk: &Shrunk) -> Result<(), CliError> {
-    folder.write(SMALL_TRACE_FILE, shrunk.recorded.result.trace.as_deref().unwrap_or_default())?;
-    folder.write(SMALL_SCHEDULE_FILE, for_simulator(&shrunk.file.schedule.join("\n")) + "\n")?;
-    folder.write(REPLAY_FILE, shrunk.file.to_json())?;
-    folder.write("small-history.jsonl", &shrunk.recorded.history)?;
+fn save_shrunk(directory: &RunDirectory, shrunk: &Shrunk) -> Result<(), CliError> {
+    directory.write(SMALL_TRACE_FILE, shrunk.recorded.result.trace.as_deref().unwrap_or_default())?;
+    directory.write(SMALL_SCHEDULE_FILE, for_simulator(&shrunk.file.schedule.join("\n")) + "\n")?;
+    directory.write(REPLAY_FILE, shrunk.file.to_json())?;
+    directory.write("small-history.jsonl", &shrunk.recorded.history)?;
     Ok(())
 }
 

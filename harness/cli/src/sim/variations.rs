@@ -17,7 +17,7 @@ use report::recheck::{FIRST_LONG_RUN, SavedFinding, Variations};
 use report::series::Engine as _;
 use report::signals::stop_on_signal;
 use report::words::{program, quote};
-use report::{Folder, Outcome, SavedEngine};
+use report::{Outcome, RunDirectory, SavedEngine};
 use serde::{Deserialize, Serialize};
 use sim::{Plan, ReplayFile, RunOptions, System};
 use workload::registry;
@@ -128,15 +128,15 @@ pub(super) fn save_finding(
     seed: u64,
     signature: &str,
     run: &report::Coverage,
-    folder: &Folder,
+    directory: &RunDirectory,
 ) -> Result<(), CliError> {
     let mut saved = SavedFinding::new(SavedEngine::Sim, signature, run);
     saved.set_setup(&Sweep::from_plan(&arguments.plan, seed))?;
     if arguments.measures {
-        let variations = variations(folder.path(), &saved, &Changes::default())?;
-        saved.measure(&*variations, folder.path(), MAX_MEASURED_RUNS, MEASURING_TIME)?;
+        let variations = variations(directory.path(), &saved, &Changes::default())?;
+        saved.measure(&*variations, directory.path(), MAX_MEASURED_RUNS, MEASURING_TIME)?;
     }
-    saved.write(folder)
+    saved.write(directory)
 }
 
 impl Sweep {
@@ -288,12 +288,15 @@ impl Variations for Simulations {
         for finding in findings.filter(|finding| finding.signature == selected.signature()) {
             finding.synopsis.clone_from(&example.synopsis);
         }
-        if let Some(replay) =
-            example.folder.as_ref().map(|folder| folder.join(REPLAY_FILE)).filter(|file| file.exists())
+        if let Some(replay) = example
+            .directory
+            .as_ref()
+            .map(|directory| directory.join(REPLAY_FILE))
+            .filter(|file| file.exists())
         {
             outcome.repeat = replay_command(&replay);
         }
-        outcome.folder = example.folder;
+        outcome.directory = example.directory;
         Ok(())
     }
 

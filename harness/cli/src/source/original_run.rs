@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use checker::{Leadership, Names};
 use report::exit::CliError;
 use report::{RecordError, RunRecord, SavedEngine, Verdict};
-use runner::folder::RunSetup;
+use runner::directory::RunSetup;
 use runner::{Observed, RealRun};
 use serde::Deserialize;
 use workload::{Isolation, registry};
@@ -31,8 +31,8 @@ pub(crate) struct OriginalRun {
     pub(crate) isolation: Option<Isolation>,
     /// True if the user passed the run directory rather than the history file. The run's recorded verdict
     /// then affects the result too.
-    pub(crate) names_folder: bool,
-    folder: PathBuf,
+    pub(crate) names_directory: bool,
+    directory: PathBuf,
     /// The number of clients, or 0 if it is not known.
     clients: u64,
 }
@@ -52,7 +52,7 @@ impl OriginalRun {
 
     /// The directory of the run.
     pub(crate) fn directory(&self) -> &Path {
-        &self.folder
+        &self.directory
     }
 
     /// The names of the run's clients and nodes.
@@ -85,16 +85,16 @@ impl OriginalRun {
 ///
 /// If `run.json` exists but `results.json` doesn't, the run was interrupted. This is only reported if the
 /// user passed the directory, because a history file may have been copied there from elsewhere.
-pub(super) fn read_run(history: &Path, names_folder: bool) -> Result<Option<OriginalRun>, CliError> {
-    let folder = history.with_file_name("");
-    let setup = match RunSetup::read(&folder) {
+pub(super) fn read_run(history: &Path, names_directory: bool) -> Result<Option<OriginalRun>, CliError> {
+    let directory = history.with_file_name("");
+    let setup = match RunSetup::read(&directory) {
         Ok(setup) => Some(setup),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => return Err(file_error(&folder.join(RunSetup::FILE), error)),
+        Err(error) => return Err(file_error(&directory.join(RunSetup::FILE), error)),
     };
     let empty = |verdict| RunRecord::new(SavedEngine::Run, 0, verdict);
-    let stored = match RunRecord::read(&folder) {
-        Err(RecordError::Missing(_)) if setup.is_none() || !names_folder => return Ok(None),
+    let stored = match RunRecord::read(&directory) {
+        Err(RecordError::Missing(_)) if setup.is_none() || !names_directory => return Ok(None),
         Err(RecordError::Missing(_)) => {
             let mut record = empty(Verdict::Unknown);
             record.reason = Some("it was interrupted: there is no results.json".to_owned());
@@ -140,8 +140,8 @@ pub(super) fn read_run(history: &Path, names_folder: bool) -> Result<Option<Orig
         workload_flags: setup.workload_flags,
         model: workload.and_then(registry::find).and_then(|workload| Model::find(workload.model())),
         isolation: isolation.or((workload == Some("list-append")).then_some(Isolation::StrictSerializable)),
-        names_folder,
-        folder,
+        names_directory,
+        directory,
         clients: setup.concurrency,
     }))
 }

@@ -1,6 +1,6 @@
 //! Reads the parts of `results.json` and `run.json` that old runs store differently.
 
-use runner::folder::RunSetup;
+use runner::directory::RunSetup;
 use serde::Deserialize;
 
 /// The failure of a simulated run.

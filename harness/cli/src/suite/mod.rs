@@ -25,7 +25,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use raft::Bug;
 use report::exit::{CliError, Exit};
-use report::flags::{in_seconds, seconds, writable_folder};
+use report::flags::{in_seconds, seconds, writable_directory};
 use report::formats::TestCase;
 use report::words::{program, quote};
 use report::{Output, bugs, threads};
@@ -217,6 +217,6 @@ fn search_raft(
 /// Checks that the report files and the `--out` directory can be written, and sets the number of threads.
 fn prepare(args: &SuiteArgs) -> Result<(), CliError> {
     args.output.reports.check()?;
-    args.out.as_deref().map(|path| writable_folder("--out", path)).transpose()?;
+    args.out.as_deref().map(|path| writable_directory("--out", path)).transpose()?;
     threads::use_threads(args.threads)
 }

@@ -156,7 +156,7 @@ fn detection(failure: &Example) -> Detection {
         sentence: failure.sentence.clone(),
         seed: Some(failure.seed),
         repeat: Some(failure.repeat.clone()),
-        directory: failure.folder.clone(),
+        directory: failure.directory.clone(),
         ..Detection::default()
     }
 }

@@ -35,8 +35,8 @@ pub(super) struct Failure {
     remedy: Option<String>,
     /// The number of an earlier failure with the same cause. Only the check's message differs.
     pub(super) same_as: Option<usize>,
-    #[serde(serialize_with = "lossy_path")]
-    pub(super) folder: PathBuf,
+    #[serde(rename = "folder", serialize_with = "lossy_path")]
+    pub(super) directory: PathBuf,
     pub(super) check_again: String,
     /// The failure's 1-based number, as in its directory name `failure-1`.
     #[serde(skip)]
@@ -93,8 +93,8 @@ impl Failure {
         run_directory: &Path,
     ) -> Failure {
         let Example { point, outcome, check_failure, .. } = &finding.example;
-        let folder = run_directory.join(format!("failure-{number}"));
-        let [data, output] = ["data", "output"].map(|name| quote(&folder.join(name).to_string_lossy()));
+        let directory = run_directory.join(format!("failure-{number}"));
+        let [data, output] = ["data", "output"].map(|name| quote(&directory.join(name).to_string_lossy()));
         let lost_data = outcome.lost_data.iter().map(ToString::to_string);
         Failure {
             message: check_failure.message.clone(),
@@ -108,7 +108,7 @@ impl Failure {
             missing_syncs: finding.remedy.syncs().iter().map(MissingSync::new).collect(),
             remedy: describe_fix(&finding.remedy),
             same_as: None,
-            folder,
+            directory,
             check_again: settings.case.check.replace(DATA, &data).replace(OUTPUT, &output),
             number,
             title: check_failure.summary(),

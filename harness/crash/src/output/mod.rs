@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use history::text::count;
 use report::exit::CliError;
 use report::render::without_controls;
-use report::{Folder, Kind, Outcome, RunRecord, SavedEngine, Synopsis, Verdict};
+use report::{Kind, Outcome, RunDirectory, RunRecord, SavedEngine, Synopsis, Verdict};
 use serde::Serialize;
 
 use self::conclusions::{Conclusion, Note, conclude, coverage, notes};
@@ -77,7 +77,7 @@ pub(crate) struct Report {
     missing_syncs: Vec<MissingSync>,
     pub(crate) notes: Vec<Note>,
     #[serde(skip)]
-    folder: PathBuf,
+    directory: PathBuf,
     #[serde(skip)]
     synopsis: Synopsis,
     #[serde(skip)]
@@ -108,10 +108,10 @@ impl Report {
         recorded: &Recorded,
         findings: &Findings,
         checker: &Checker<'_>,
-        folder: &Path,
+        directory: &Path,
     ) -> Report {
         let states = States::new(recorded, &findings.explored);
-        let failures = failure::describe_all(&findings.kinds, settings, recorded, folder);
+        let failures = failure::describe_all(&findings.kinds, settings, recorded, directory);
         let Conclusion { verdict, reason, synopsis } =
             conclude(recorded, findings, &failures, &states, checker);
         let syncs = findings.combined.iter().flat_map(|combined| &combined.syncs);
@@ -136,7 +136,7 @@ impl Report {
         // the saved command.
         record.case = serde_json::to_value(settings.saved_case()).unwrap_or_default();
         record.coverage = coverage(settings, &findings.explored);
-        record.folder = Some(folder.to_owned());
+        record.directory = Some(directory.to_owned());
         record.commands.repeat = settings.repeat();
         Report {
             record,
@@ -151,7 +151,7 @@ impl Report {
             failures,
             missing_syncs: syncs.map(MissingSync::new).collect(),
             notes: notes(recorded, findings, checker),
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             synopsis,
             fix: findings.combined.as_ref().map(Fix::new),
             work: findings.work.clone(),
@@ -167,12 +167,12 @@ impl Report {
         let mut outcome = Outcome::default();
         outcome.set_findings(finding);
         outcome.repeat.clone_from(&self.record.commands.repeat);
-        outcome.folder = Some(self.folder.clone());
+        outcome.directory = Some(self.directory.clone());
         outcome
     }
 
     pub(crate) fn directory(&self) -> &Path {
-        &self.folder
+        &self.directory
     }
 
     /// Returns the record with this engine's details, as it is saved and printed.
@@ -184,15 +184,15 @@ impl Report {
     /// the check ran.
     pub(crate) fn save(
         &self,
-        folder: &Folder,
+        directory: &RunDirectory,
         recorded: &Recorded,
         findings: &Findings,
     ) -> Result<(), CliError> {
         for (failure, Finding { example, .. }) in self.failures.iter().zip(&findings.kinds) {
             let save = || {
-                fs::create_dir(&failure.folder)?;
-                example.outcome.image.save(&failure.folder.join("data"))?;
-                fs::write(failure.folder.join("output"), &recorded.output[..example.point.printed])
+                fs::create_dir(&failure.directory)?;
+                example.outcome.image.save(&failure.directory.join("data"))?;
+                fs::write(failure.directory.join("output"), &recorded.output[..example.point.printed])
             };
             save().map_err(cannot("save the files of a failure"))?;
         }
@@ -206,12 +206,12 @@ impl Report {
             ("ops.txt", ops.as_bytes()),
             ("stdout", &recorded.output),
             ("stderr", recorded.errors.as_bytes()),
-            (Folder::PAGE, page.as_bytes()),
+            (RunDirectory::PAGE, page.as_bytes()),
         ];
         for (name, content) in files {
-            folder.write(name, content)?;
+            directory.write(name, content)?;
         }
-        Ok(self.full_record().save(folder)?)
+        Ok(self.full_record().save(directory)?)
     }
 
     /// Returns the failures without their duplicates, the confirmed ones first.

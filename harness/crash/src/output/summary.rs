@@ -5,7 +5,7 @@ use history::text::{count, table};
 use itertools::Itertools as _;
 use report::render::Lines;
 use report::words::quote;
-use report::{Folder, TerminalSummary, Verdict};
+use report::{RunDirectory, TerminalSummary, Verdict};
 
 use super::Report;
 use super::failure::Failure;
@@ -36,7 +36,7 @@ impl Report {
             }
             summary.coverage(&self.record.coverage);
         }
-        summary.file_of_run("report", &self.folder, Folder::PAGE);
+        summary.file_of_run("report", &self.directory, RunDirectory::PAGE);
         summary.command("repeat", &self.record.commands.repeat);
         summary
     }
@@ -96,7 +96,7 @@ impl Report {
         if let Some(advice) = failure.advice() {
             out.add(format_args!("  fix: {advice}"));
         }
-        out.add(format_args!("  files: {}", quote(&failure.folder.join("data").to_string_lossy())));
+        out.add(format_args!("  files: {}", quote(&failure.directory.join("data").to_string_lossy())));
     }
 }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use checker::Witness;
 use history::{Plain, Writer};
 use report::exit::CliError;
-use report::{Coverage, Folder, RunRecord, Synopsis};
+use report::{Coverage, RunDirectory, RunRecord, Synopsis};
 use serde::Serialize;
 
 pub(crate) use self::text::{announcement, print};
@@ -71,7 +71,7 @@ pub(crate) struct Report {
     #[serde(skip)]
     missing_values: usize,
     #[serde(skip)]
-    folder: PathBuf,
+    directory: PathBuf,
     /// The EDN results to print for scripts, if the harness runs as a drop-in replacement for Maelstrom.
     #[serde(skip)]
     edn: Option<String>,
@@ -140,30 +140,30 @@ pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<
 /// started with.
 pub(crate) fn conclude(
     test: &Test,
-    folder: &Folder,
+    directory: &RunDirectory,
     planned: &Script,
     record: &Record,
     mut results: Results,
 ) -> Result<Report, CliError> {
     let targets = grade(test, record, &mut results);
     let coverage = coverage(&test.settings, planned, record);
-    let mut report = Report::new(test, folder, record, &results, targets, coverage);
+    let mut report = Report::new(test, directory, record, &results, targets, coverage);
 
     let history = results.strict_history.as_ref().unwrap_or(&record.history);
-    write(folder, "history.jsonl", |out| write_history(Writer::new(Unflushed(out)), history))?;
-    write(folder, "history.edn", |out| write_history(Writer::edn(Unflushed(out)), &record.history))?;
-    write(folder, "messages.jsonl", |out| {
+    write(directory, "history.jsonl", |out| write_history(Writer::new(Unflushed(out)), history))?;
+    write(directory, "history.edn", |out| write_history(Writer::edn(Unflushed(out)), &record.history))?;
+    write(directory, "messages.jsonl", |out| {
         record.journal.entries.iter().try_for_each(|entry| {
             serde_json::to_writer(&mut *out, entry)?;
             writeln!(out)
         })
     })?;
     let edn = edn::results(&test.settings, record, &results);
-    folder.write("results.edn", &edn).map_err(CliError::internal)?;
-    folder
-        .write(Folder::PAGE, page::page(test, record, history, &results, &report))
+    directory.write("results.edn", &edn).map_err(CliError::internal)?;
+    directory
+        .write(RunDirectory::PAGE, page::page(test, record, history, &results, &report))
         .map_err(CliError::internal)?;
-    report.full_record().save(folder).map_err(CliError::internal)?;
+    report.full_record().save(directory).map_err(CliError::internal)?;
     report.edn = test.is_drop_in.then_some(edn);
     Ok(report)
 }
@@ -171,7 +171,7 @@ pub(crate) fn conclude(
 impl Report {
     fn new(
         test: &Test,
-        folder: &Folder,
+        directory: &RunDirectory,
         record: &Record,
         results: &Results,
         targets: Vec<Grade>,
@@ -205,7 +205,7 @@ impl Report {
         }
 
         Report {
-            record: run_record::new(test, folder, record, results, coverage),
+            record: run_record::new(test, directory, record, results, coverage),
             rule: finding.map(|finding| finding.rule),
             signature: finding.map(Finding::signature),
             other_findings: other_findings.map(BrokenRule::from).collect(),
@@ -228,7 +228,7 @@ impl Report {
             set: results.set.clone(),
             stable_latencies_ms: PERCENTILES.into_iter().filter_map(latency).collect(),
             missing_values,
-            folder: folder.path().to_owned(),
+            directory: directory.path().to_owned(),
             edn: None,
             synopsis: finding.map(|finding| crate::finding::convert(finding, record).synopsis()),
         }
@@ -277,13 +277,13 @@ pub(crate) fn seconds(time: u64) -> f64 {
 
 /// Streams a large file into the run directory.
 fn write(
-    folder: &Folder,
+    directory: &RunDirectory,
     name: &str,
     fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> Result<(), CliError> {
-    let mut out = BufWriter::new(folder.create_file(name).map_err(CliError::internal)?);
+    let mut out = BufWriter::new(directory.create_file(name).map_err(CliError::internal)?);
     let written = fill(&mut out).and_then(|()| out.flush());
-    written.map_err(|error| CliError::internal(format_args!("{}: {error}", folder.file(name).display())))
+    written.map_err(|error| CliError::internal(format_args!("{}: {error}", directory.file(name).display())))
 }
 
 /// A writer that ignores flushes. The history writer flushes after every line, which is only useful while a

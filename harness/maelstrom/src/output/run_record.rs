@@ -1,7 +1,7 @@
 //! Converts a Maelstrom run into the engine-independent [`RunRecord`].
 
 use nemesis::{Grudge, Link, NodeId, Time};
-use report::{Coverage, Finding, Folder, InjectedFault, Kind, RunRecord, SavedEngine, Targets};
+use report::{Coverage, Finding, InjectedFault, Kind, RunDirectory, RunRecord, SavedEngine, Targets};
 
 use super::{seconds, typed};
 use crate::driver::{Fault, PlannedFault, Record, Results, Verdict};
@@ -9,7 +9,7 @@ use crate::test::Test;
 
 pub(super) fn new(
     test: &Test,
-    folder: &Folder,
+    directory: &RunDirectory,
     run: &Record,
     results: &Results,
     coverage: Coverage,
@@ -29,7 +29,7 @@ pub(super) fn new(
     }
     record.faults = run.script.faults.iter().map(|played| convert(played, run.began)).collect();
     record.coverage = coverage;
-    record.folder = Some(folder.path().to_owned());
+    record.directory = Some(directory.path().to_owned());
     record.commands.repeat = test.repeat();
     record
 }

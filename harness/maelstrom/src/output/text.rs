@@ -4,7 +4,7 @@ use history::text::count as counted;
 use itertools::Itertools as _;
 use report::exit::CliError;
 use report::render::Lines;
-use report::{Folder, Synopsis, TerminalSummary, Verdict};
+use report::{RunDirectory, Synopsis, TerminalSummary, Verdict};
 
 use super::{Report, seconds};
 use crate::challenges::Grade;
@@ -89,9 +89,9 @@ impl Report {
         }
         self.remarks.iter().for_each(|remark| out.field("note", remark));
 
-        out.file_of_run("report", &self.folder, Folder::PAGE);
+        out.file_of_run("report", &self.directory, RunDirectory::PAGE);
         if self.record.verdict != Verdict::Valid {
-            out.file_of_run("logs", &self.folder, "node-logs");
+            out.file_of_run("logs", &self.directory, "node-logs");
         }
         out.command("repeat", &self.record.commands.repeat);
         out

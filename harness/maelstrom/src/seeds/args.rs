@@ -7,7 +7,7 @@ use clap::Args;
 use report::exit::CliError;
 use report::series::{self, Part, PartArgs};
 use report::words::quote;
-use report::{Folder, Rule, threads};
+use report::{Rule, RunDirectory, threads};
 use serde::{Deserialize, Serialize};
 
 use crate::case::lossy_path;
@@ -223,10 +223,10 @@ impl CaseFile {
     }
 
     /// Writes `case.json` into a run directory, and returns the file's shell-quoted path.
-    pub(crate) fn write(&self, folder: &Folder) -> Result<String, CliError> {
-        folder.write_json(CaseFile::NAME, self).map_err(CliError::internal)?;
+    pub(crate) fn write(&self, directory: &RunDirectory) -> Result<String, CliError> {
+        directory.write_json(CaseFile::NAME, self).map_err(CliError::internal)?;
         let here = std::env::current_dir().unwrap_or_default();
-        let path = folder.file(CaseFile::NAME);
+        let path = directory.file(CaseFile::NAME);
         Ok(quote(&path.strip_prefix(here).unwrap_or(&path).to_string_lossy()))
     }
 

@@ -8,7 +8,7 @@ use itertools::Itertools as _;
 use report::exit::CliError;
 use report::render::Lines;
 use report::signals::stop_on_signal;
-use report::{Board, Example, Folder, TerminalSummary, Verdict};
+use report::{Board, Example, RunDirectory, TerminalSummary, Verdict};
 use serde_json::{Value, json};
 
 use super::args::CaseFile;
@@ -26,7 +26,7 @@ const MAX_STEPS_IN_SUMMARY: usize = 2;
 
 /// A run whose directory has been written.
 pub(super) struct Saved {
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     pub(super) report: Report,
     pub(super) object: Value,
     reduced: Option<Reduced>,
@@ -46,7 +46,7 @@ struct Reduced {
 impl Saved {
     /// Sets the example's directory, and updates it to describe the reduced case if there is one.
     pub(super) fn describe_in(&self, example: &mut Example) {
-        example.folder = Some(self.folder.clone());
+        example.directory = Some(self.directory.clone());
         if let Some(Reduced { case, reason, sentence, .. }) = &self.reduced {
             example.ops = case.ops().len() as u64;
             example.faults = case.script.faults.len() as u64;
@@ -116,7 +116,7 @@ pub(super) fn save(
         Some(finding) => shrink(trials, &trial, finding)?,
         None => None,
     };
-    let folder = test.create_run_directory()?;
+    let directory = test.create_run_directory()?;
 
     let mut run = trial.run;
     let mut planned = trial.case.script;
@@ -124,7 +124,7 @@ pub(super) fn save(
     put_first(&mut run, finding);
     if let Some(Shrunk { case, run: mut smaller, is_finished, .. }) = shrunk {
         put_first(&mut smaller, finding);
-        let path = CaseFile::of(&of_seed, &case).write(&folder)?;
+        let path = CaseFile::of(&of_seed, &case).write(&directory)?;
         remarks.push(format!("to repeat only the reduced run, add `--replay {path}`"));
         remarks.extend(lost_by_reducing(&run, &smaller));
         planned = case.script.clone();
@@ -140,16 +140,22 @@ pub(super) fn save(
         run = smaller;
     }
 
-    write_logs(&test, &folder, &run.record).map_err(CliError::internal)?;
+    write_logs(&test, &directory, &run.record).map_err(CliError::internal)?;
     run.results.remarks.extend(remarks);
-    let report = output::conclude(&test, &folder, &planned, &run.record, run.results)?;
+    let report = output::conclude(&test, &directory, &planned, &run.record, run.results)?;
     if let Some(finding) = finding {
-        save_finding(&of_seed, &finding.signature(), &report.record.coverage, &folder, !trials.is_virtual)?;
+        save_finding(
+            &of_seed,
+            &finding.signature(),
+            &report.record.coverage,
+            &directory,
+            !trials.is_virtual,
+        )?;
     }
     let mut object = json!(report.full_record());
     object["repetition"] = json!(trial.repetition);
     object["minimized"] = json!(reduced.as_ref().map(|reduced| CaseFile::of(&of_seed, &reduced.case)));
-    Ok(Saved { folder: folder.path().to_owned(), report, object, reduced })
+    Ok(Saved { directory: directory.path().to_owned(), report, object, reduced })
 }
 
 /// If `run` has a finding with the signature of `finding`, makes it the primary finding, which the verdict
@@ -267,9 +273,9 @@ fn steps(case: &Case) -> Vec<String> {
 
 /// Writes the node logs and prints the output of the `--log-…` flags, by replaying the journal through the
 /// observer that real-time runs use.
-fn write_logs(test: &Test, folder: &Folder, record: &Record) -> io::Result<()> {
+fn write_logs(test: &Test, directory: &RunDirectory, record: &Record) -> io::Result<()> {
     let nodes = &test.settings.nodes;
-    let mut live = Live::new(&folder.file("node-logs"), nodes, test.logging, stop_on_signal())?;
+    let mut live = Live::new(&directory.file("node-logs"), nodes, test.logging, stop_on_signal())?;
     for entry in &record.journal.entries {
         match entry {
             Entry::Log(line) => {

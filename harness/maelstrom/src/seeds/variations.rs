@@ -12,7 +12,7 @@ use std::time::Duration;
 use report::exit::CliError;
 use report::recheck::{SavedCommand, SavedFinding, Variations};
 use report::series::Engine as _;
-use report::{Board, Coverage, Folder, Outcome, Output, SavedEngine, Verdict};
+use report::{Board, Coverage, Outcome, Output, RunDirectory, SavedEngine, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::trials::{Trial, Trials};
@@ -65,7 +65,7 @@ pub(crate) fn save_finding(
     test: &Test,
     signature: &str,
     coverage: &Coverage,
-    folder: &Folder,
+    directory: &RunDirectory,
     is_real_time: bool,
 ) -> Result<(), CliError> {
     let mut saved = SavedFinding::new(SavedEngine::Maelstrom, signature, coverage);
@@ -77,12 +77,12 @@ pub(crate) fn save_finding(
     if !is_real_time && test.seeds.as_ref().is_some_and(|seeds| seeds.shrinks) {
         let board = Board::new();
         board.state(|| "measuring how often it fails".to_owned());
-        let variations = NodeVariations::new(test.clone(), folder.path(), false, saved.threads)?;
+        let variations = NodeVariations::new(test.clone(), directory.path(), false, saved.threads)?;
         let scratch = report::Scratch::create(&test.out, "running-").map_err(CliError::internal)?;
         saved.measure(&variations, scratch.path(), MAX_MEASURED_RUNS, MEASURING_TIME)?;
         board.end();
     }
-    saved.write(folder)
+    saved.write(directory)
 }
 
 impl NodeVariations {
@@ -140,13 +140,13 @@ impl Variations for NodeVariations {
         let trial = trial.expect("only an invalid run is saved");
         let mut test = self.test(number, out);
         if let Some(case) = test.seeds.as_ref().and_then(|seeds| seeds.replay.as_ref()) {
-            let folder = Folder::create(out, "tries")?;
-            case.write(&folder)?;
-            test.origin.common_mut().seeds.replay = Some(folder.file(CaseFile::NAME));
+            let directory = RunDirectory::create(out, "tries")?;
+            case.write(&directory)?;
+            test.origin.common_mut().seeds.replay = Some(directory.file(CaseFile::NAME));
         }
         let finding = trial.run.finding().cloned();
         let saved = save::save(&Trials::new(&test)?, out, trial, finding.as_ref())?;
-        outcome.folder = Some(saved.folder);
+        outcome.directory = Some(saved.directory);
         outcome.repeat = test.repeat();
         Ok(())
     }

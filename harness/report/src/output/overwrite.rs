@@ -61,8 +61,8 @@ mod tests {
 
     #[test]
     fn only_empty_files_and_our_own_are_replaced() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("file");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("file");
         let page = format!("<!doctype html>\n<title>x</title>{PAGE}");
         let old = "<!doctype html>\n<style>:root { --culprit-fill: red }</style>";
         let report = "<?xml version=\"1.0\"?>\n<testsuite name=\"bugs-raft\" tests=\"1\">";

@@ -19,7 +19,7 @@ use itertools::Itertools as _;
 use self::activity::Activity;
 pub use self::index::index;
 pub use self::ownership::Protection;
-use crate::{Folder, RecordError, RunRecord, SavedEngine, Verdict, stamp};
+use crate::{RecordError, RunDirectory, RunRecord, SavedEngine, Verdict, stamp};
 
 /// The length of a time in a directory's name, such as `20261122T235803`.
 const STAMP_LENGTH: usize = 15;
@@ -131,7 +131,7 @@ pub fn scan(out: &Path) -> io::Result<Vec<PastRun>> {
 
 /// Returns the HTML report of a run, a series or a search, if it has one.
 pub fn report_of(directory: &Path) -> Option<PathBuf> {
-    Some(stored::results_directory(directory).join(Folder::PAGE)).filter(|report| report.is_file())
+    Some(stored::results_directory(directory).join(RunDirectory::PAGE)).filter(|report| report.is_file())
 }
 
 /// Formats a size with two or three digits, such as `1.5 MB` or `265 MB`.

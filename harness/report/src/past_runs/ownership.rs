@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{PastRun, RunKind, file_name, time_in_name};
-use crate::Folder;
+use crate::RunDirectory;
 use crate::recheck::SavedFinding;
 
 /// The files that the engines write. A temporary copy has the suffix `.new`.
@@ -96,7 +96,7 @@ fn end_of_run(directory: &Path) -> Option<Duration> {
     let last_file = if is_bug_report(file_name(directory)) {
         fs::symlink_metadata(directory.join(SavedFinding::FILE)).ok()
     } else if has_generated_name(directory) {
-        Folder::results_metadata(directory)
+        RunDirectory::results_metadata(directory)
     } else {
         return None;
     };

@@ -10,7 +10,7 @@ use super::FinishedRun;
 use super::rate::required_passes;
 use super::saved::SavedFinding;
 use crate::formats::TestCase;
-use crate::{Finding, Folder, Synopsis, TerminalSummary, Verdict};
+use crate::{Finding, RunDirectory, Synopsis, TerminalSummary, Verdict};
 
 /// The number of runs to make if the failure rate is unknown or 0. They can't confirm a fix, but may still
 /// reproduce the bug.
@@ -276,8 +276,8 @@ impl Recheck {
     }
 
     fn report(&self) -> Option<PathBuf> {
-        let folder = self.kept.as_ref()?.outcome.folder.as_ref()?;
-        Some(folder.join(Folder::PAGE)).filter(|report| report.is_file())
+        let directory = self.kept.as_ref()?.outcome.directory.as_ref()?;
+        Some(directory.join(RunDirectory::PAGE)).filter(|report| report.is_file())
     }
 
     fn repeat(&self) -> Option<&str> {

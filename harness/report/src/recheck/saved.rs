@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::rate::{self, FailureRate};
 use crate::exit::CliError;
-use crate::{Coverage, Finding, Folder, Naming, Outcome, RequestTable, SavedEngine, Verdict, threads};
+use crate::{Coverage, Finding, Naming, Outcome, RequestTable, RunDirectory, SavedEngine, Verdict, threads};
 
 const FORMAT: u64 = 1;
 
@@ -144,8 +144,8 @@ impl SavedFinding {
     }
 
     /// Writes this finding to `finding.json` in the given directory.
-    pub fn write(&self, folder: &Folder) -> Result<(), CliError> {
-        Ok(folder.write_json(SavedFinding::FILE, self)?)
+    pub fn write(&self, directory: &RunDirectory) -> Result<(), CliError> {
+        Ok(directory.write_json(SavedFinding::FILE, self)?)
     }
 
     /// Stores the engine-specific data that is needed to rerun the case.

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::Kind;
-use crate::{Coverage, Fact, Finding, Folder, SavedEngine};
+use crate::{Coverage, Fact, Finding, RunDirectory, SavedEngine};
 
 /// Fake variations with one letter per run. The last letter repeats, and a capital letter adds a failover.
 ///
@@ -66,10 +66,10 @@ fn lost_write(rate: Option<(u64, u64)>) -> SavedFinding {
 
 /// Returns the result as JSON, and the names of the directories that were kept.
 fn recheck(rate: Option<(u64, u64)>, runs: &'static str) -> (Value, Vec<String>) {
-    let directory = tempfile::tempdir().unwrap();
-    let recheck = lost_write(rate).recheck(&Scripted(runs), directory.path(), Duration::MAX, None).unwrap();
+    let temporary = tempfile::tempdir().unwrap();
+    let recheck = lost_write(rate).recheck(&Scripted(runs), temporary.path(), Duration::MAX, None).unwrap();
     let kept =
-        fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        fs::read_dir(&temporary).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     (recheck.object(), kept.collect())
 }
 
@@ -321,8 +321,8 @@ fn known_finding_explains_only_its_signature_under_its_faults() {
 
 #[test]
 fn impossible_file_is_rejected() {
-    let directory = tempfile::tempdir().unwrap();
-    let folder = Folder::open(directory.path()).unwrap();
+    let temporary = tempfile::tempdir().unwrap();
+    let directory = RunDirectory::open(temporary.path()).unwrap();
     for (key, value, expected) in [
         ("format", "2", "needs a newer release"),
         ("rate", r#"{"failed": 6, "runs": 5}"#, "`rate` must have"),
@@ -331,8 +331,8 @@ fn impossible_file_is_rejected() {
     ] {
         let mut file = serde_json::to_value(lost_write(None)).unwrap();
         file[key] = serde_json::from_str(value).unwrap();
-        folder.write_json(SavedFinding::FILE, &file).unwrap();
-        let error = SavedFinding::read(directory.path()).unwrap_err();
+        directory.write_json(SavedFinding::FILE, &file).unwrap();
+        let error = SavedFinding::read(temporary.path()).unwrap_err();
         assert!(error.why().contains(expected), "{}", error.why());
     }
 }

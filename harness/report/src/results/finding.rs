@@ -236,8 +236,8 @@ pub struct Outcome {
     /// The command that reproduces the run. It is only needed if the run has a finding.
     pub repeat: String,
     /// The directory that holds the run's files, if there is one.
-    #[serde(serialize_with = "crate::run_directory::lossy_path")]
-    pub folder: Option<PathBuf>,
+    #[serde(rename = "folder", serialize_with = "crate::run_directory::lossy_path")]
+    pub directory: Option<PathBuf>,
 }
 
 /// A finding that the user already knows about, and the runs in which it occurred.

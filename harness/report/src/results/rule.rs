@@ -106,7 +106,7 @@ impl Rule {
             notes,
             checksum,
             repeat,
-            folder,
+            directory,
         } = outcome;
 
         // Include the run's counters in the totals, regardless of its verdict.
@@ -157,7 +157,7 @@ impl Rule {
                 faults,
                 evidence: finding.evidence,
                 repeat: repeat.clone(),
-                folder: folder.clone(),
+                directory: directory.clone(),
                 synopsis: finding.synopsis,
                 ..Example::default()
             };

@@ -125,9 +125,9 @@ pub struct Example {
     pub repeat: String,
     /// The directory with its files. After a search has reduced the run, this is the directory of the bug
     /// report.
-    #[serde(serialize_with = "crate::run_directory::lossy_path")]
-    pub folder: Option<PathBuf>,
-    /// The run directory from executing the reduced case, if it differs from `folder`.
+    #[serde(rename = "folder", serialize_with = "crate::run_directory::lossy_path")]
+    pub directory: Option<PathBuf>,
+    /// The run directory from executing the reduced case, if it differs from `directory`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(serialize_with = "crate::run_directory::lossy_path")]
     pub reduced_run: Option<PathBuf>,

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use history::text::count;
 use itertools::Itertools as _;
 
-use crate::{Example, Finding, Folder, Group, Kind, Synopsis, Verdict};
+use crate::{Example, Finding, Group, Kind, RunDirectory, Synopsis, Verdict};
 
 /// The maximum number of seeds to list for one finding.
 const MAX_SEEDS_SHOWN: usize = 10;
@@ -45,8 +45,10 @@ impl GroupedFinding<'_> {
 
     /// The HTML report of the example, which shows the reduced run if there is one.
     pub(super) fn run_report(&self) -> Option<PathBuf> {
-        let of_reduced_run = self.example().reduced_run.as_ref().map(|run| run.join(Folder::PAGE));
-        of_reduced_run.filter(|report| report.is_file()).or_else(|| file_of(self.example(), Folder::PAGE))
+        let of_reduced_run = self.example().reduced_run.as_ref().map(|run| run.join(RunDirectory::PAGE));
+        of_reduced_run
+            .filter(|report| report.is_file())
+            .or_else(|| file_of(self.example(), RunDirectory::PAGE))
     }
 
     pub(super) fn bug_report(&self) -> Option<PathBuf> {
@@ -65,5 +67,5 @@ pub(super) fn runs_of(seeds: &BTreeSet<u64>) -> String {
 
 /// Returns the path of the file `name` in the example run's directory, if the file exists.
 pub(super) fn file_of(example: &Example, name: &str) -> Option<PathBuf> {
-    Some(example.folder.as_ref()?.join(name)).filter(|path| path.is_file())
+    Some(example.directory.as_ref()?.join(name)).filter(|path| path.is_file())
 }

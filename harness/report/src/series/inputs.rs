@@ -13,7 +13,7 @@ use std::path::{self, Path, PathBuf};
 
 use itertools::Itertools as _;
 
-use crate::Folder;
+use crate::RunDirectory;
 use crate::references::{has_ending, named_files, normalized};
 
 /// The extensions of source files that are interpreted.
@@ -191,7 +191,8 @@ impl Inputs {
 fn is_skipped(directory: &Path) -> bool {
     let name = directory.file_name().unwrap_or_default().to_string_lossy();
     let is_part = name.starts_with("part-") && name.contains("-of-");
-    let is_output = is_part || name.starts_with("running-") || directory.join(Folder::LATEST).is_symlink();
+    let is_output =
+        is_part || name.starts_with("running-") || directory.join(RunDirectory::LATEST).is_symlink();
     name.starts_with('.') || SKIPPED_DIRECTORIES.contains(&&*name) || is_output
 }
 

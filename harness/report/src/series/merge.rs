@@ -16,7 +16,7 @@ use super::record::{Definition, FILE, Record, version};
 use super::summary::Summary;
 use crate::exit::{CliError, Exit};
 use crate::flags::writable_file;
-use crate::{Folder, Output};
+use crate::{Output, RunDirectory};
 
 /// The maximum directory depth at which to search for parts.
 const MAX_DEPTH: usize = 4;
@@ -34,8 +34,8 @@ Example:   harness merge results/"
 )]
 pub struct MergeArgs {
     /// The --out directories of the parts, or copies of them
-    #[arg(value_name = "DIR", required = true)]
-    folders: Vec<PathBuf>,
+    #[arg(id = "folders", value_name = "DIR", required = true)]
+    directories: Vec<PathBuf>,
 
     /// Write the HTML report to this file
     #[arg(long, value_name = "FILE")]
@@ -47,18 +47,18 @@ pub struct MergeArgs {
 
 /// Runs `harness merge`.
 pub fn merge(args: MergeArgs) -> Result<Exit, CliError> {
-    let MergeArgs { mut folders, html, mut output } = args;
+    let MergeArgs { mut directories, html, mut output } = args;
     // Ignore plain files, because a glob such as `results/*` also matches the reports of an earlier merge.
-    if folders.iter().any(|folder| folder.is_dir()) {
-        folders.retain(|folder| !folder.is_file());
+    if directories.iter().any(|directory| directory.is_dir()) {
+        directories.retain(|directory| !directory.is_file());
     }
-    let mut summary = summarize(&folders)?;
+    let mut summary = summarize(&directories)?;
     html.iter().try_for_each(|html| writable_file("--html", html))?;
     output.reports.check()?;
 
-    let html = html.or_else(|| default_file("--html", folders[0].join(Folder::PAGE)));
+    let html = html.or_else(|| default_file("--html", directories[0].join(RunDirectory::PAGE)));
     if !output.reports.files().any(|(flag, _)| flag == "junit")
-        && let Some(junit) = default_file("--junit", folders[0].join("junit.xml"))
+        && let Some(junit) = default_file("--junit", directories[0].join("junit.xml"))
     {
         output.reports.request("junit", junit);
     }
@@ -72,17 +72,17 @@ pub fn merge(args: MergeArgs) -> Result<Exit, CliError> {
 }
 
 /// Finds all parts in these directories, and combines them into one summary.
-pub(super) fn summarize(folders: &[PathBuf]) -> Result<Summary, CliError> {
+pub(super) fn summarize(directories: &[PathBuf]) -> Result<Summary, CliError> {
     let mut summary = Summary::default();
     let mut records = Vec::new();
-    for folder in folders {
-        fs::read_dir(folder)
-            .map_err(|error| CliError::usage(format_args!("{}: {error}", folder.display())))?;
-        find(folder, MAX_DEPTH, &mut records, &mut summary);
+    for directory in directories {
+        fs::read_dir(directory)
+            .map_err(|error| CliError::usage(format_args!("{}: {error}", directory.display())))?;
+        find(directory, MAX_DEPTH, &mut records, &mut summary);
     }
     if records.is_empty() {
-        let folders = folders.iter().map(|folder| folder.display()).join(", ");
-        summary.add_gap(Gap::NoParts, format!("no parts were found in {folders}"));
+        let directories = directories.iter().map(|directory| directory.display()).join(", ");
+        summary.add_gap(Gap::NoParts, format!("no parts were found in {directories}"));
     } else {
         let records = keep_most_common_series(records, &mut summary);
         add_each_once(records, &mut summary);
@@ -104,20 +104,20 @@ fn default_file(flag: &str, file: PathBuf) -> Option<PathBuf> {
 
 /// Recursively collects the parts under a directory. It doesn't descend into a part, which may have a
 /// subdirectory for every seed.
-fn find(folder: &Path, depth: usize, records: &mut Vec<(Record, PathBuf)>, summary: &mut Summary) {
-    match Record::read(folder) {
-        Ok(record) => records.push((record, folder.to_owned())),
+fn find(directory: &Path, depth: usize, records: &mut Vec<(Record, PathBuf)>, summary: &mut Summary) {
+    match Record::read(directory) {
+        Ok(record) => records.push((record, directory.to_owned())),
         // Skip an unreadable directory, such as `lost+found`. If it held a part, that part is later reported
         // as missing.
-        Err(_) if fs::read_dir(folder).is_err() => {}
+        Err(_) if fs::read_dir(directory).is_err() => {}
         Err(error) if error.kind() != ErrorKind::NotFound => {
             summary.add_gap(
                 Gap::MissingPart,
-                format!("{} cannot be read: {error}", folder.join(FILE).display()),
+                format!("{} cannot be read: {error}", directory.join(FILE).display()),
             );
         }
         Err(_) => {
-            let entries = fs::read_dir(folder).into_iter().flatten().filter_map(io::Result::ok);
+            let entries = fs::read_dir(directory).into_iter().flatten().filter_map(io::Result::ok);
             for inner in entries.map(|entry| entry.path()).filter(|path| depth > 0 && path.is_dir()).sorted()
             {
                 find(&inner, depth - 1, records, summary);
@@ -145,7 +145,7 @@ fn keep_most_common_series(
         .position_min_by_key(|(record, _)| (Reverse(counts[&identity(record)]), record.version != own));
     let mut kept = vec![records.remove(usual.expect("there is a record"))];
     let mut numbers = vec![kept[0].0.part.number];
-    for (record, folder) in records {
+    for (record, directory) in records {
         // Count a mismatched part as present, so that it isn't also reported as missing.
         if record.part.count == kept[0].0.part.count {
             numbers.push(record.part.number);
@@ -158,14 +158,14 @@ fn keep_most_common_series(
                 format!(
                     "part {} in {} belongs to {other}, with {runs}, {invalid} invalid",
                     record.part,
-                    folder.display()
+                    directory.display()
                 ),
             );
             if record.definition.has_same_runs(&kept[0].0.definition) {
-                summary.add_failures(record, &folder);
+                summary.add_failures(record, &directory);
             }
         } else {
-            kept.push((record, folder));
+            kept.push((record, directory));
         }
     }
     if let Some(sentence) = missing(numbers, kept[0].0.part.count) {
@@ -196,12 +196,16 @@ fn add_each_once(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) {
     for (part, mut copies) in &records.into_iter().chunk_by(|(record, _)| record.part) {
         let (record, counted) = copies.next().expect("a chunk is not empty");
         summary.add_part(record, &counted);
-        for (copy, folder) in copies {
+        for (copy, directory) in copies {
             summary.add_gap(
                 Gap::DuplicatePart,
-                format!("part {part} is given twice, in {} and in {}", counted.display(), folder.display()),
+                format!(
+                    "part {part} is given twice, in {} and in {}",
+                    counted.display(),
+                    directory.display()
+                ),
             );
-            summary.add_failures(copy, &folder);
+            summary.add_failures(copy, &directory);
         }
     }
 }

@@ -43,7 +43,7 @@ pub use self::seeds::seeds;
 pub use self::summary::Summary;
 use crate::exit::{CliError, Exit};
 use crate::signals::is_interrupted;
-use crate::{Board, Example, Folder, Outcome, Output, Totals, stamp, threads};
+use crate::{Board, Example, Outcome, Output, RunDirectory, Totals, stamp, threads};
 
 /// The minimum time between two periodic saves of a part's totals. If the process is killed, the runs since
 /// the last save are repeated when the part resumes.
@@ -82,7 +82,7 @@ pub struct Series {
     /// The directory that contains the run directories.
     out: PathBuf,
     /// The directory in which a part saves its progress. `None` without `--part`.
-    part_folder: Option<PartDirectory>,
+    part_directory: Option<PartDirectory>,
     /// The time of the last save. Any time that has passed since then hasn't been added to `record` yet.
     saved: Instant,
     /// The reason why a part dropped the results of an earlier process, if it did.
@@ -101,21 +101,21 @@ impl Series {
         let mut series = Series {
             record: Record::new(definition, part.unwrap_or(Part::WHOLE)),
             out: out.to_owned(),
-            part_folder: None,
+            part_directory: None,
             saved: Instant::now(),
             restart_reason: None,
         };
         if let Some(part) = part {
-            let folder = PartDirectory::open(out, part)?;
+            let directory = PartDirectory::open(out, part)?;
             let inputs = inputs()?;
             series.record.inputs = inputs.local_checksum();
             series.record.definition.scripts = inputs.portable_checksum();
-            let (record, restart_reason) = folder.resume(series.record)?;
+            let (record, restart_reason) = directory.resume(series.record)?;
             series.record = record;
             series.restart_reason = restart_reason;
             series.restart_clock();
-            series.out.clone_from(&folder.path);
-            series.part_folder = Some(folder);
+            series.out.clone_from(&directory.path);
+            series.part_directory = Some(directory);
             series.save()?;
             // Replace the earlier verdict now, in case this process is killed.
             if restart_reason.is_some() {
@@ -134,7 +134,7 @@ impl Series {
     /// True if `--part` was given. A part keeps going after a run fails, and must be finished by calling
     /// [`Series::conclude_part`].
     pub fn is_part(&self) -> bool {
-        self.part_folder.is_some()
+        self.part_directory.is_some()
     }
 
     /// Returns the directory that contains the run directories.
@@ -230,7 +230,7 @@ impl Series {
     }
 
     fn count(&mut self, mut outcome: Outcome) -> Result<(), CliError> {
-        outcome.folder = outcome.folder.take().map(|folder| self.recorded_path(&folder));
+        outcome.directory = outcome.directory.take().map(|directory| self.recorded_path(&directory));
         let rule = self.record.definition.rule();
         if run_list::has_room(&self.record.listed_runs, &outcome) {
             self.record.listed_runs.push(ListedRun::new(&outcome, rule));
@@ -260,9 +260,9 @@ impl Series {
 
     /// Returns the path to store for a run directory. A part may be copied to another machine, so it stores
     /// paths relative to its own directory.
-    pub fn recorded_path(&self, folder: &Path) -> PathBuf {
-        let relative = if self.is_part() { folder.strip_prefix(&self.out).ok() } else { None };
-        relative.unwrap_or(folder).to_owned()
+    pub fn recorded_path(&self, directory: &Path) -> PathBuf {
+        let relative = if self.is_part() { directory.strip_prefix(&self.out).ok() } else { None };
+        relative.unwrap_or(directory).to_owned()
     }
 
     /// Changes the totals, and saves them.
@@ -295,7 +295,7 @@ impl Series {
         let millis = u64::try_from(self.saved.elapsed().as_millis()).unwrap_or_default();
         self.saved += Duration::from_millis(millis);
         self.record.millis += millis;
-        self.part_folder.as_ref().map_or(Ok(()), |folder| folder.save(&self.record))
+        self.part_directory.as_ref().map_or(Ok(()), |directory| directory.save(&self.record))
     }
 
     /// Reduces the smallest failing run of each finding, unless that run already has a directory. An
@@ -303,7 +303,7 @@ impl Series {
     pub fn reduce_failures(&mut self, engine: &impl Engine) -> Result<(), CliError> {
         for (signature, group) in self.totals().failures.clone() {
             let mut example = group.smallest;
-            if example.folder.is_some() {
+            if example.directory.is_some() {
                 continue;
             }
             if !is_interrupted() {
@@ -312,7 +312,7 @@ impl Series {
             if is_interrupted() {
                 break;
             }
-            example.folder = example.folder.take().map(|folder| self.recorded_path(&folder));
+            example.directory = example.directory.take().map(|directory| self.recorded_path(&directory));
             self.update_finding(&signature, |old| *old = example);
             self.save()?;
         }
@@ -334,23 +334,24 @@ impl Series {
     /// Returns the summary, and saves it as an HTML report and as JSON. A part saves them in its own
     /// directory. An unsplit series saves them in a new directory under `OUT/series`.
     pub fn saved_summary(&self) -> Summary {
-        let folder = if self.is_part() {
-            Folder::open(&self.out)
+        let directory = if self.is_part() {
+            RunDirectory::open(&self.out)
         } else {
             let Range { start, end } = self.record.seeds();
             let name = format!("{}-{start}-{end}", stamp(SystemTime::now()));
-            Folder::create_output(&self.out).and_then(|()| Folder::create(&self.out.join("series"), &name))
+            RunDirectory::create_output(&self.out)
+                .and_then(|()| RunDirectory::create(&self.out.join("series"), &name))
         };
         let mut summary = self.summary();
-        summary.save(folder);
+        summary.save(directory);
         summary
     }
 
     /// Returns the summary, and saves it as an HTML report and as JSON in the given directory. No other
     /// series may use that directory.
-    pub fn summary_saved_in(&self, folder: &Folder) -> Summary {
+    pub fn summary_saved_in(&self, directory: &RunDirectory) -> Summary {
         let mut summary = self.summary();
-        summary.save(Ok(folder.clone()));
+        summary.save(Ok(directory.clone()));
         summary
     }
 

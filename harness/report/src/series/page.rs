@@ -15,7 +15,7 @@ use super::summary::Summary;
 use crate::page::{coverage_card, frame, plain_line, request_table};
 use crate::render::abridged;
 use crate::words::quote;
-use crate::{Folder, Synopsis, Verdict};
+use crate::{RunDirectory, Synopsis, Verdict};
 
 /// The files of a finding's example run that the report links to, besides its HTML report and bug report.
 const OTHER_FILES: [&str; 7] = [
@@ -117,10 +117,13 @@ fn all_runs(summary: &Summary, page: &Path) -> Html {
     // when it is reduced.
     let of_examples: BTreeMap<u64, PathBuf> = summary
         .findings()
-        .filter_map(|finding| Some((finding.example().seed, file_of(finding.example(), Folder::PAGE)?)))
+        .filter_map(|finding| Some((finding.example().seed, file_of(finding.example(), RunDirectory::PAGE)?)))
         .collect();
     let link_of = |run: &ListedRun| {
-        let own = run.folder.as_ref().and_then(|folder| link("report", &folder.join(Folder::PAGE), page));
+        let own = run
+            .directory
+            .as_ref()
+            .and_then(|directory| link("report", &directory.join(RunDirectory::PAGE), page));
         own.or_else(|| link("report", of_examples.get(&run.seed)?, page))
     };
     let runs = run_list::select(&summary.listed_runs, |run| link_of(run).is_some());
@@ -199,9 +202,9 @@ fn link(label: &str, file: &Path, page: &Path) -> Option<Html> {
 fn address(file: &Path, page: &Path) -> Option<String> {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_');
     let file = file.canonicalize().ok()?;
-    let folder = absolute(page).ok()?.parent()?.canonicalize().ok()?;
-    let common = file.iter().zip(&folder).take_while(|(one, other)| one == other).count();
+    let directory = absolute(page).ok()?.parent()?.canonicalize().ok()?;
+    let common = file.iter().zip(&directory).take_while(|(one, other)| one == other).count();
     let way: PathBuf =
-        folder.iter().skip(common).map(|_| "..".as_ref()).chain(file.iter().skip(common)).collect();
+        directory.iter().skip(common).map(|_| "..".as_ref()).chain(file.iter().skip(common)).collect();
     Some(percent_encode(way.as_os_str().as_encoded_bytes(), RESERVED).to_string())
 }

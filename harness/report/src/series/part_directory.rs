@@ -14,7 +14,7 @@ use std::time::SystemTime;
 use super::part::Part;
 use super::record::{FILE, Record};
 use crate::exit::CliError;
-use crate::{Folder, stamp};
+use crate::{RunDirectory, stamp};
 
 /// A part's directory, locked so that only one process can use it at a time.
 pub(super) struct PartDirectory {
@@ -27,7 +27,7 @@ impl PartDirectory {
         check_part_count(out, part)?;
         let path = out.join(format!("part-{}-of-{}", part.number, part.count));
         let failed = |error: io::Error| CliError::usage(format_args!("--out: {}: {error}", path.display()));
-        Folder::create_output(out).map_err(|error| failed(error.source))?;
+        RunDirectory::create_output(out).map_err(|error| failed(error.source))?;
         let path = fs::create_dir_all(&path).and_then(|()| path.canonicalize()).map_err(failed)?;
         let lock = File::create(path.join("lock")).map_err(failed)?;
 

@@ -145,13 +145,13 @@ impl Record {
         }
     }
 
-    pub(crate) fn read(folder: &Path) -> io::Result<Record> {
+    pub(crate) fn read(directory: &Path) -> io::Result<Record> {
         #[derive(Deserialize)]
         struct Header {
             format: u32,
             version: String,
         }
-        let json = fs::read(folder.join(FILE))?;
+        let json = fs::read(directory.join(FILE))?;
         let Header { format, version } = serde_json::from_slice(&json)?;
         if format != FORMAT {
             return Err(io::Error::other(format!(
@@ -167,12 +167,12 @@ impl Record {
 
     /// Replaces the file atomically, so that a kill or a power failure leaves either the old or the new
     /// content.
-    pub(crate) fn write(&self, folder: &Path) -> io::Result<()> {
-        let next = folder.join(FILE).with_added_extension("new");
+    pub(crate) fn write(&self, directory: &Path) -> io::Result<()> {
+        let next = directory.join(FILE).with_added_extension("new");
         let mut file = File::create(&next)?;
         file.write_all(&serde_json::to_vec(self)?)?;
         file.sync_data()?;
-        fs::rename(next, folder.join(FILE))
+        fs::rename(next, directory.join(FILE))
     }
 
     pub(crate) fn seeds(&self) -> Range<u64> {

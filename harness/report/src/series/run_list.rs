@@ -32,8 +32,8 @@ pub(super) struct ListedRun {
     /// series' totals.
     #[serde(default)]
     pub(super) faults: Option<BTreeMap<String, u64>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) folder: Option<PathBuf>,
+    #[serde(rename = "folder", default, skip_serializing_if = "Option::is_none")]
+    pub(super) directory: Option<PathBuf>,
 }
 
 /// The result of one run, as the series' HTML report lists it. Worse results sort first.
@@ -95,7 +95,7 @@ impl ListedRun {
             findings: truncate(&findings, MAX_FINDING_LENGTH),
             faults: Some(effective.map(|(kind, times)| (kind.to_owned(), times)).collect()),
             // JSON can't hold a path that isn't UTF-8.
-            folder: outcome.folder.as_ref().map(|path| path.to_string_lossy().into_owned().into()),
+            directory: outcome.directory.as_ref().map(|path| path.to_string_lossy().into_owned().into()),
         }
     }
 
@@ -106,14 +106,14 @@ impl ListedRun {
             workload: None,
             findings: truncate(findings, MAX_FINDING_LENGTH),
             faults: None,
-            folder: None,
+            directory: None,
         }
     }
 }
 
 /// True if this run should be recorded: the list isn't full, or the run kept a directory.
 pub(super) fn has_room(listed: &[ListedRun], outcome: &Outcome) -> bool {
-    listed.len() < MAX_LISTED || outcome.folder.is_some()
+    listed.len() < MAX_LISTED || outcome.directory.is_some()
 }
 
 /// Returns the runs that a record lists, plus runs reconstructed from its totals.

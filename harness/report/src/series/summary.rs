@@ -20,8 +20,8 @@ use crate::formats::TestCase;
 use crate::results::totals::Note;
 use crate::words::{program, quote};
 use crate::{
-    Board, Doubt, Example, Folder, FolderError, Group, Known, Output, Rule, Synopsis, Tally, Totals, Verdict,
-    render,
+    Board, DirectoryError, Doubt, Example, Group, Known, Output, Rule, RunDirectory, Synopsis, Tally, Totals,
+    Verdict, render,
 };
 
 /// The results of a series, or of some of its parts.
@@ -48,7 +48,7 @@ pub struct Summary {
 
 impl Summary {
     /// Adds a part whose files are in this directory.
-    pub(super) fn add_part(&mut self, mut record: Record, folder: &Path) {
+    pub(super) fn add_part(&mut self, mut record: Record, directory: &Path) {
         let left = record.unfinished();
         if !left.is_empty() {
             self.add_gap(
@@ -56,9 +56,9 @@ impl Summary {
                 format!("part {} has not finished: seeds {left:?} are left", record.part),
             );
         }
-        relocate(&mut record.totals, folder);
+        relocate(&mut record.totals, directory);
         for run in &mut record.listed_runs {
-            run.folder = run.folder.take().map(|own| folder.join(own));
+            run.directory = run.directory.take().map(|own| directory.join(own));
         }
         self.add(record);
     }
@@ -88,10 +88,10 @@ impl Summary {
     }
 
     /// Adds only the failures of a part.
-    pub(super) fn add_failures(&mut self, record: Record, folder: &Path) {
+    pub(super) fn add_failures(&mut self, record: Record, directory: &Path) {
         let mut totals = Totals::default();
         totals.failures = record.totals.failures;
-        relocate(&mut totals, folder);
+        relocate(&mut totals, directory);
         self.totals.add(totals);
     }
 
@@ -123,12 +123,12 @@ impl Summary {
 
     /// Saves the HTML report and the JSON results. The user didn't request these files, so a failure only
     /// prints a note.
-    pub(super) fn save(&mut self, folder: Result<Folder, FolderError>) {
-        let saved = folder.and_then(|folder| {
-            let path = folder.file(Folder::PAGE);
-            folder.write(Folder::PAGE, page(self, &path))?;
+    pub(super) fn save(&mut self, directory: Result<RunDirectory, DirectoryError>) {
+        let saved = directory.and_then(|directory| {
+            let path = directory.file(RunDirectory::PAGE);
+            directory.write(RunDirectory::PAGE, page(self, &path))?;
             self.name_file("page", &path);
-            folder.save_summary(&self.object())
+            directory.save_summary(&self.object())
         });
         if let Err(error) = saved {
             Board::new().line(&format!("note: the HTML report of the series was not written: {error}"));
@@ -338,10 +338,10 @@ impl Summary {
 
 /// Resolves the paths in a part's totals against the part's current location, because it may have been copied
 /// from another machine.
-fn relocate(totals: &mut Totals, folder: &Path) {
+fn relocate(totals: &mut Totals, directory: &Path) {
     for Group { smallest, .. } in totals.failures.values_mut().chain(totals.unknown.values_mut()) {
-        smallest.folder = smallest.folder.take().map(|own| folder.join(own));
-        smallest.reduced_run = smallest.reduced_run.take().map(|own| folder.join(own));
+        smallest.directory = smallest.directory.take().map(|own| directory.join(own));
+        smallest.reduced_run = smallest.reduced_run.take().map(|own| directory.join(own));
         if let Some(replay) = file_of(smallest, "replay.json") {
             smallest.repeat = format!("{} sim --replay {}", program(), quote(&replay.to_string_lossy()));
         }

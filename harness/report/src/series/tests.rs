@@ -62,17 +62,17 @@ fn run(series: &mut Series, engine: &Recorded) -> Result<(), CliError> {
 
 /// Returns the verdicts of the same series when run unsplit, as part 1/1, and as three merged parts.
 fn verdicts(engine: &Recorded, rule: Rule) -> [Verdict; 3] {
-    let in_folder = |out: &Path, part| {
+    let in_directory = |out: &Path, part| {
         let mut series = open(out, engine, rule, part);
         run(&mut series, engine).unwrap();
         series.summary().verdict()
     };
     let [alone, one, three] = [(); 3].map(|()| tempdir().unwrap());
     for number in 1..=3 {
-        in_folder(three.path(), Some(Part { number, count: 3 }));
+        in_directory(three.path(), Some(Part { number, count: 3 }));
     }
     let merged = merge::summarize(&[three.path().to_owned()]).unwrap();
-    [in_folder(alone.path(), None), in_folder(one.path(), Some(Part::WHOLE)), merged.verdict()]
+    [in_directory(alone.path(), None), in_directory(one.path(), Some(Part::WHOLE)), merged.verdict()]
 }
 
 #[test]
@@ -179,7 +179,9 @@ fn concluded_part_starts_over_and_keeps_its_bug_reports() {
 
     assert_eq!(reopen().totals().runs, 0);
     assert!(!directory.join("finding-1").exists());
-    assert!(!std::fs::read_to_string(directory.join(Folder::PAGE)).unwrap().contains("&lt;signature&gt;"));
+    assert!(
+        !std::fs::read_to_string(directory.join(RunDirectory::PAGE)).unwrap().contains("&lt;signature&gt;")
+    );
     assert!(directory.read_dir().unwrap().any(|entry| entry.unwrap().path().join("finding-1").exists()));
 }
 

@@ -6,7 +6,7 @@ use super::finding::{GroupedFinding, runs_of};
 use super::summary::Summary;
 use crate::render::{Lines, abridged};
 use crate::words::quote;
-use crate::{Folder, TerminalSummary, Verdict};
+use crate::{RunDirectory, TerminalSummary, Verdict};
 
 /// A sentence of at most this length fits in one summary row, so it is never shortened.
 const ROW_LENGTH: usize = 96;
@@ -87,7 +87,7 @@ impl Summary {
     /// Adds the path of the series' HTML report to a summary, if it has one.
     pub fn point_to_report(&self, out: &mut TerminalSummary, label: &str) {
         match self.page_path() {
-            Some(path) if path.ends_with(Folder::PAGE) => point_to(out, label, path),
+            Some(path) if path.ends_with(RunDirectory::PAGE) => point_to(out, label, path),
             Some(path) => out.path(label, path),
             None => {}
         }
@@ -147,8 +147,8 @@ impl Summary {
                 out.add(format_args!("  {}", group.smallest.sentence));
                 out.add_whole(format_args!("  repeat: {}", group.smallest.repeat));
             }
-            if let Some(folder) = &group.smallest.folder {
-                out.add_whole(format_args!("  directory: {}", quote(&folder.to_string_lossy())));
+            if let Some(directory) = &group.smallest.directory {
+                out.add_whole(format_args!("  directory: {}", quote(&directory.to_string_lossy())));
             }
         }
         for (name, path) in self.files.iter().filter(|(name, _)| *name != "page") {
@@ -166,9 +166,11 @@ fn point_to_files(out: &mut TerminalSummary, finding: &GroupedFinding<'_>) -> bo
     } else if let Some(report) = finding.run_report() {
         point_to(out, "report", &report);
         return true;
-    } else if let Some(folder) = finding.example().folder.as_ref().filter(|folder| folder.is_dir()) {
+    } else if let Some(directory) =
+        finding.example().directory.as_ref().filter(|directory| directory.is_dir())
+    {
         // Show the run directory if there is no report, as when the cluster didn't start.
-        out.path("files", folder);
+        out.path("files", directory);
     }
     false
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools as _;
 use nemesis::{Link, NodeId};
 
-use crate::folder::Folder;
+use crate::directory::RealRunDirectory;
 
 /// The addresses of a cluster: all that a node needs to find the others.
 #[derive(Clone, Debug)]
@@ -36,9 +36,9 @@ impl ClusterMap {
 
     /// Returns the run directory, which contains the nodes' directories. Falls back to the first node's
     /// directory if the map doesn't belong to a run.
-    pub(crate) fn run_folder(&self) -> &Path {
+    pub(crate) fn run_directory(&self) -> &Path {
         let first = self.nodes.values().next().expect("a cluster has a node");
-        Folder::containing(&first.folder).unwrap_or(&first.folder)
+        RealRunDirectory::containing(&first.directory).unwrap_or(&first.directory)
     }
 
     /// Returns the address at which all other nodes reach `node`. Meaningful only with
@@ -68,25 +68,25 @@ pub struct Endpoints {
     /// The address for metrics and health checks.
     pub(crate) metrics: SocketAddr,
     /// The node's subdirectory of the run directory, which holds its output and `data`.
-    pub(crate) folder: PathBuf,
+    pub(crate) directory: PathBuf,
 }
 
 impl Endpoints {
     /// Creates endpoints that use one address for everything, for tests.
     #[cfg(test)]
     pub(crate) fn at(client: SocketAddr) -> Endpoints {
-        Endpoints { client, peer: client, metrics: client, folder: PathBuf::new() }
+        Endpoints { client, peer: client, metrics: client, directory: PathBuf::new() }
     }
 
     /// The node's data directory.
     pub(crate) fn data(&self) -> PathBuf {
-        self.folder.join("data")
+        self.directory.join("data")
     }
 
     /// The directory of the control files for clock faults, and for the disk faults that a bundled server
     /// simulates.
     pub(crate) fn faults(&self) -> PathBuf {
-        self.folder.join("faults")
+        self.directory.join("faults")
     }
 
     /// The number of unsynced bytes that the node has now, or had when it exited. Returns `None` unless the

@@ -27,8 +27,8 @@ use crate::cluster::interface::client_entry::FindClient;
 use crate::cluster::programs::Programs;
 use crate::connection::{Remote, process_environment};
 use crate::containers::{Engine, removal};
+use crate::directory::{RealRunDirectory, create_private};
 use crate::error::Error;
-use crate::folder::{Folder, create_private};
 use crate::settings::secrets::Secrets;
 
 const FILE: &str = "cleanup.json";
@@ -54,7 +54,8 @@ pub(crate) enum Item {
     Fault {
         name: String,
         command: Vec<String>,
-        folder: Option<PathBuf>,
+        #[serde(rename = "folder")]
+        directory: Option<PathBuf>,
         environment: BTreeMap<String, String>,
         timeout: Duration,
     },
@@ -91,7 +92,7 @@ impl Item {
         Item::Fault {
             name: format!("{name} {node}"),
             command: [program].into_iter().chain(heal.arguments.iter().map(text)).collect(),
-            folder: heal.folder.clone(),
+            directory: heal.directory.clone(),
             environment: variables.collect(),
             timeout,
         }
@@ -99,15 +100,15 @@ impl Item {
 
     /// Undoes the item, and returns a description of what was done.
     async fn undo(&self, cleanup: &Cleanup, retry_for: Duration) -> Result<String, UndoError> {
-        let Cleanup { folder, clients, secrets, .. } = cleanup;
-        let run_folder = folder.path();
+        let Cleanup { directory, clients, secrets, .. } = cleanup;
+        let run_directory = directory.path();
         match self {
-            Item::Fault { name, command, folder, environment, timeout } => {
-                let output = run_folder.join("heal");
+            Item::Fault { name, command, directory, environment, timeout } => {
+                let output = run_directory.join("heal");
                 let launch = Launch {
                     program: command.first().cloned().unwrap_or_default().into(),
                     arguments: command.iter().skip(1).map(Into::into).collect(),
-                    folder: folder.clone(),
+                    directory: directory.clone(),
                     environment: environment
                         .iter()
                         .map(|(name, value)| (name.into(), Some(value.into())))
@@ -142,7 +143,7 @@ impl Item {
                 let client = clients(resolved.url.protocol()).ok_or(UndoError::NoClient)?;
                 let data = ForeignData::new(Remote::new(resolved), prefix.clone(), client)
                     .ok_or(UndoError::NoClient)?;
-                match remove_data(&data, run_folder, retry_for).await {
+                match remove_data(&data, run_directory, retry_for).await {
                     Ok(()) => Ok(format!("removed {data}")),
                     Err(why) => {
                         Err(UndoError::Because { what: data.to_string(), why: data.remote.explain(&why) })
@@ -168,13 +169,13 @@ fn secrets_of(items: &[Item]) -> Secrets {
     secrets
 }
 
-async fn remove_data(data: &ForeignData, run_folder: &Path, retry_for: Duration) -> Result<(), String> {
+async fn remove_data(data: &ForeignData, run_directory: &Path, retry_for: Duration) -> Result<(), String> {
     let protocol = data.protocol();
     let addresses = data.remote.open().await.map_err(|error| error.to_string())?;
     let nodes = (1..).map(NodeId).zip(addresses).collect();
     let deadline = Instant::now() + retry_for;
     loop {
-        let removed = protocol.clean_up(&nodes, run_folder).await;
+        let removed = protocol.clean_up(&nodes, run_directory).await;
         if removed.is_ok() || Instant::now() >= deadline {
             return removed;
         }
@@ -185,7 +186,7 @@ async fn remove_data(data: &ForeignData, run_folder: &Path, retry_for: Duration)
 /// A run's list of pending cleanup. Clones share the list.
 #[derive(Clone)]
 pub(crate) struct Cleanup {
-    folder: Folder,
+    directory: RealRunDirectory,
     /// Looks up the client that deletes test data from an external cluster, by the protocol in its URL.
     clients: FindClient,
     /// The secrets to redact from output. `harness heal` knows only those in the recorded commands.
@@ -198,25 +199,26 @@ struct State {
     items: Vec<Item>,
     /// True if a custom fault was ever injected.
     had_fault: bool,
-    /// Excludes concurrent `harness heal` commands. A run needs no lock here, because its `Folder` holds one.
+    /// Excludes concurrent `harness heal` commands. A run needs no lock here, because its `RealRunDirectory`
+    /// holds one.
     _lock: Option<File>,
     /// The items that could not be undone, with reasons. `None` until cleanup has been attempted.
     left: Option<Vec<String>>,
 }
 
 impl Cleanup {
-    pub(crate) fn new(folder: Folder, clients: FindClient, secrets: Arc<Secrets>) -> Cleanup {
-        Cleanup { folder, clients, secrets, state: Arc::default() }
+    pub(crate) fn new(directory: RealRunDirectory, clients: FindClient, secrets: Arc<Secrets>) -> Cleanup {
+        Cleanup { directory, clients, secrets, state: Arc::default() }
     }
 
     /// Reads the list that an earlier run left in its directory. Fails if that run is still in progress.
-    pub(crate) fn read(folder: Folder, clients: FindClient) -> Result<Cleanup, Error> {
-        let lock = Some(lock(folder.path())?);
-        let items = read_items(&folder.file(FILE))?;
+    pub(crate) fn read(directory: RealRunDirectory, clients: FindClient) -> Result<Cleanup, Error> {
+        let lock = Some(lock(directory.path())?);
+        let items = read_items(&directory.file(FILE))?;
         let had_fault = items.iter().any(|item| matches!(item, Item::Fault { .. }));
         let secrets = Arc::new(secrets_of(&items));
         let state = State { items, had_fault, _lock: lock, left: None };
-        Ok(Cleanup { folder, clients, secrets, state: Arc::new(Mutex::new(state)) })
+        Ok(Cleanup { directory, clients, secrets, state: Arc::new(Mutex::new(state)) })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -225,7 +227,7 @@ impl Cleanup {
 
     /// Returns the `harness heal` command line that undoes the remaining items.
     pub(crate) fn command(&self) -> String {
-        command(self.folder.path())
+        command(self.directory.path())
     }
 
     /// Adds an item to `cleanup.json`. Call this before making the change that the item undoes.
@@ -253,14 +255,15 @@ impl Cleanup {
 
     /// Returns a warning for each finished run in the same output directory that still needs cleanup.
     pub(crate) fn of_other_runs(&self) -> Vec<String> {
-        let within =
-            |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        let within = |directory: &Path| {
+            fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+        };
         // Go up two levels to the output directory, because a run directory is `OUT/GROUP/NAME`.
-        let out = self.folder.path().parent().and_then(Path::parent);
+        let out = self.directory.path().parent().and_then(Path::parent);
         let groups = out.into_iter().flat_map(within);
         let runs = groups.filter(|group| !group.is_symlink()).flat_map(|group| within(&group));
         let others =
-            runs.filter(|run| run != self.folder.path() && run.join(FILE).exists() && lock(run).is_ok());
+            runs.filter(|run| run != self.directory.path() && run.join(FILE).exists() && lock(run).is_ok());
         others
             .sorted()
             .map(|run| format!("an earlier run was not cleaned up; clean up with: {}", command(&run)))
@@ -320,7 +323,7 @@ impl Cleanup {
     }
 
     fn write(&self, items: &[Item]) -> Result<(), Error> {
-        let path = self.folder.file(FILE);
+        let path = self.directory.file(FILE);
         if items.is_empty() {
             return fs::remove_file(&path).map_err(Error::file(&path));
         }
@@ -340,16 +343,16 @@ impl Cleanup {
     }
 }
 
-fn command(folder: &Path) -> String {
-    format!("{} heal {}", program(), quote(&folder.to_string_lossy()))
+fn command(directory: &Path) -> String {
+    format!("{} heal {}", program(), quote(&directory.to_string_lossy()))
 }
 
-fn lock(folder: &Path) -> Result<File, Error> {
-    let file = File::open(folder).map_err(Error::file(folder))?;
+fn lock(directory: &Path) -> Result<File, Error> {
+    let file = File::open(directory).map_err(Error::file(directory))?;
     match file.try_lock() {
         Err(TryLockError::WouldBlock) => Err(Error::Plan(format!(
             "{}: this run is still in progress; stop it with Ctrl-C",
-            folder.display()
+            directory.display()
         ))),
         // Continue without a lock if locking fails, because some network file systems don't support it.
         Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
@@ -380,9 +383,9 @@ mod tests {
     #[test]
     fn only_the_owner_can_read_a_heal_command() {
         let out = tempfile::tempdir().unwrap();
-        let folder = Folder::named(out.path(), "group", "run").unwrap();
-        let cleanup = Cleanup::new(folder.clone(), |_| None, Arc::default());
+        let directory = RealRunDirectory::named(out.path(), "group", "run").unwrap();
+        let cleanup = Cleanup::new(directory.clone(), |_| None, Arc::default());
         cleanup.write(&[Item::fault("jam", NodeId(1), &Launch::default(), RECOVERY)]).unwrap();
-        assert_eq!(fs::metadata(folder.file(FILE)).unwrap().mode() & 0o777, 0o600);
+        assert_eq!(fs::metadata(directory.file(FILE)).unwrap().mode() & 0o777, 0o600);
     }
 }

@@ -50,7 +50,7 @@ use crate::capture::{Capture, Transcript};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::cleanup::Cleanup;
 use crate::cluster::clocks::foreign_clock::ForeignClock;
-use crate::cluster::clocks::{Clocks, Folders};
+use crate::cluster::clocks::{Clocks, Directories};
 use crate::cluster::custom_faults::CustomFault;
 use crate::cluster::deadline::Deadline;
 use crate::cluster::disks::cooperative::Disks;
@@ -420,7 +420,7 @@ impl Cluster {
     }
 
     /// Returns the fault control directory of each of these nodes.
-    fn fault_folders(&mut self, nodes: &Nodes) -> io::Result<Folders> {
+    fn fault_directories(&mut self, nodes: &Nodes) -> io::Result<Directories> {
         nodes.iter().map(|node| Ok((*node, self.member(*node)?.endpoints.faults()))).collect()
     }
 

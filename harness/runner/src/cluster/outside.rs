@@ -98,12 +98,12 @@ impl Cluster {
 
     /// Removes the tables or other objects that clients created, before the nodes stop. The error describes
     /// what could not be removed.
-    pub(crate) async fn clean_up(&self, run_folder: &Path) -> Result<(), String> {
+    pub(crate) async fn clean_up(&self, run_directory: &Path) -> Result<(), String> {
         // Leave data in an external cluster to `Cleanup`. It runs after the proxies have closed, so a
         // connection that they hold can't block it.
         if self.foreign_data.is_some() {
             return Ok(());
         }
-        self.system.protocol().clean_up(&self.addresses(), run_folder).await
+        self.system.protocol().clean_up(&self.addresses(), run_directory).await
     }
 }

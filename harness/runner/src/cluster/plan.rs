@@ -14,8 +14,8 @@ use workload::registry::Choice;
 
 use super::interface::system::System;
 use super::places::Capabilities;
+use crate::directory::RealRunDirectory;
 use crate::error::Error;
-use crate::folder::Folder;
 use crate::settings::layout::Layout;
 use crate::settings::options::{
     CheckOptions, DiskOptions, InjectionOptions, LoadOptions, MOST_NODES, NetworkOptions, NodeOptions,
@@ -144,9 +144,9 @@ impl Plan {
 
     /// Creates a new run directory, and points the `latest` symlink at it. Similar runs are grouped in a
     /// directory such as `raft-register-partition+kill`.
-    pub fn create_folder(&self, started: SystemTime) -> Result<Folder, Error> {
+    pub fn create_directory(&self, started: SystemTime) -> Result<RealRunDirectory, Error> {
         let faults = self.faults.to_string().replace(',', "+");
         let group = format!("{}-{}-{faults}", self.system.spec().name, self.workload.entry());
-        Folder::create(&self.output.directory, &group, started, self.seed)
+        RealRunDirectory::create(&self.output.directory, &group, started, self.seed)
     }
 }

@@ -34,8 +34,8 @@ use crate::cluster::plan::Plan;
 use crate::cluster::probe::Probes;
 use crate::cluster::programs::{Programs, exit_status};
 use crate::cluster::upgrade::Upgrade;
+use crate::directory::RealRunDirectory;
 use crate::error::Error;
-use crate::folder::Folder;
 
 /// The polling interval while waiting for the cluster to settle, and the longest pause between readiness
 /// checks.
@@ -63,8 +63,8 @@ impl Member {
             }
         }
 
-        launch.stdout = endpoints.folder.join("stdout");
-        launch.stderr = endpoints.folder.join("stderr");
+        launch.stdout = endpoints.directory.join("stdout");
+        launch.stderr = endpoints.directory.join("stderr");
         let joining = system.spec().joining(launch.clone());
         let url = map.peer_url(node, system.spec().links);
         let is_supervised = plan.layout.supervised.contains(&node);
@@ -86,32 +86,32 @@ impl Member {
 
 impl Cluster {
     /// Starts all nodes, and returns when each of them serves clients.
-    pub async fn start(plan: &Plan, folder: &Folder) -> Result<Cluster, Error> {
+    pub async fn start(plan: &Plan, directory: &RealRunDirectory) -> Result<Cluster, Error> {
         log(RunKind::Cluster, plan)?;
-        let (cluster, stages) = Cluster::open(plan, folder, None).await?;
-        cluster.run_startup(stages, folder).await
+        let (cluster, stages) = Cluster::open(plan, directory, None).await?;
+        cluster.run_startup(stages, directory).await
     }
 
     /// Like [`Cluster::start`], but uses a run's cleanup list.
     pub(crate) async fn start_for_run(
         plan: &Plan,
-        folder: &Folder,
+        directory: &RealRunDirectory,
         cleanup: &Cleanup,
     ) -> Result<Cluster, Error> {
-        let (cluster, stages) = Cluster::open(plan, folder, Some(cleanup)).await?;
+        let (cluster, stages) = Cluster::open(plan, directory, Some(cleanup)).await?;
         // Don't write to the run log in virtual time. Such a run is logged before tracing begins, so that
         // logging can't affect its determinism.
         if plan.place.has_own_machine() {
-            return cluster.run_startup(stages, folder).await;
+            return cluster.run_startup(stages, directory).await;
         }
         let kind = cluster.run_kind();
         if !matches!(kind, RunKind::Attached) {
             log(kind, plan)?;
-            return cluster.run_startup(stages, folder).await;
+            return cluster.run_startup(stages, directory).await;
         }
         // Log an external cluster's run only after connecting, because a failed connection doesn't count as a
         // run.
-        let cluster = cluster.run_startup(stages, folder).await?;
+        let cluster = cluster.run_startup(stages, directory).await?;
         log(kind, plan)?;
         Ok(cluster)
     }
@@ -119,13 +119,13 @@ impl Cluster {
     /// Creates the cluster without starting its nodes. Also returns the stages that start them.
     async fn open(
         plan: &Plan,
-        folder: &Folder,
+        directory: &RealRunDirectory,
         cleanup: Option<&Cleanup>,
     ) -> Result<(Cluster, Vec<Stage>), Error> {
         let Plan { system, layout, .. } = plan;
 
         // Open the environment first, because the commands depend on the addresses that it assigns.
-        let (place, map) = places::open(places::Opening { plan, folder, cleanup }).await?;
+        let (place, map) = places::open(places::Opening { plan, directory, cleanup }).await?;
         let Commands {
             stages,
             agree,
@@ -153,8 +153,8 @@ impl Cluster {
         let cluster = Cluster {
             system: Arc::clone(system),
             layout: layout.clone(),
-            agree: agree.map(|launch| with_output(launch, folder.file("agree"))),
-            version: version.map(|launch| with_output(launch, folder.file("version"))),
+            agree: agree.map(|launch| with_output(launch, directory.file("agree"))),
+            version: version.map(|launch| with_output(launch, directory.file("version"))),
             programs: Programs::new(layout.output.clone()),
             invariants,
             custom_faults,
@@ -180,15 +180,23 @@ impl Cluster {
     }
 
     /// Runs the startup stages. If a user-defined system fails to start, that is a usage error.
-    async fn run_startup(mut self, stages: Vec<Stage>, folder: &Folder) -> Result<Cluster, Error> {
-        match self.start_stages(stages, folder).await {
+    async fn run_startup(
+        mut self,
+        stages: Vec<Stage>,
+        directory: &RealRunDirectory,
+    ) -> Result<Cluster, Error> {
+        match self.start_stages(stages, directory).await {
             Ok(()) => Ok(self),
             Err(error) if self.system.spec().is_user_defined() => Err(Error::UserSystem(Box::new(error))),
             Err(error) => Err(error),
         }
     }
 
-    async fn start_stages(&mut self, mut stages: Vec<Stage>, folder: &Folder) -> Result<(), Error> {
+    async fn start_stages(
+        &mut self,
+        mut stages: Vec<Stage>,
+        directory: &RealRunDirectory,
+    ) -> Result<(), Error> {
         if self.place.orders_startup() {
             for (node, member) in &mut self.members {
                 member.start(*node, &*self.place, &mut self.mounted, &self.layout.output)?;
@@ -199,17 +207,17 @@ impl Cluster {
         }
         for stage in stages {
             if self.controls_all(&stage.nodes) {
-                self.start_stage(stage, folder).await?;
+                self.start_stage(stage, directory).await?;
             } else {
                 self.await_uncontrolled(&stage.nodes).await?;
-                self.set_up(&stage, folder).await?;
+                self.set_up(&stage, directory).await?;
             }
         }
         self.await_settled().await
     }
 
     /// Starts the nodes of one role, and waits until they serve.
-    async fn start_stage(&mut self, stage: Stage, folder: &Folder) -> Result<(), Error> {
+    async fn start_stage(&mut self, stage: Stage, directory: &RealRunDirectory) -> Result<(), Error> {
         let Stage { nodes, prepare, setup, before_setup } = &stage;
         for node in nodes {
             // Create the data directory, because some servers expect it to exist.
@@ -238,16 +246,16 @@ impl Cluster {
                 ),
                 Err(error) => return Err(error),
             }
-            self.set_up(&stage, folder).await?;
+            self.set_up(&stage, directory).await?;
         }
         self.await_start(nodes, &Readiness::Serving).await
     }
 
     /// Runs the command `setup` of a stage, if it has one.
-    async fn set_up(&self, stage: &Stage, folder: &Folder) -> Result<(), Error> {
+    async fn set_up(&self, stage: &Stage, directory: &RealRunDirectory) -> Result<(), Error> {
         let Some(setup) = stage.setup.clone() else { return Ok(()) };
         let first = *stage.nodes.first().expect("a stage has a node");
-        let output = folder.file("setup");
+        let output = directory.file("setup");
         match self.run_on(first, setup, &output).await? {
             Some(how) => {
                 Err(Error::Setup { how, output: self.excerpt(&output) + &self.place.startup_hint(first) })
@@ -257,7 +265,7 @@ impl Cluster {
     }
 
     async fn prepare(&self, node: NodeId, launch: Launch) -> Result<(), Error> {
-        let output = self.members[&node].endpoints.folder.join("prepare");
+        let output = self.members[&node].endpoints.directory.join("prepare");
         match self.run_on(node, launch, &output).await? {
             Some(how) => Err(Error::Plan(format!(
                 "`prepare` failed on {node} ({how}); its output:\n{}",
@@ -329,7 +337,7 @@ impl Cluster {
     /// Returns the last output line of a node's `ready` or `leader` check, in parentheses for an error
     /// message. Empty if there was no output.
     pub(super) fn last_answer(&self, node: NodeId, check: &str) -> String {
-        let output = self.excerpt(&self.members[&node].endpoints.folder.join(check));
+        let output = self.excerpt(&self.members[&node].endpoints.directory.join(check));
         output.lines().last().map_or_else(String::new, |line| format!(" (`{check}` of {node}: {line})"))
     }
 
@@ -355,7 +363,7 @@ impl Cluster {
 
     /// Describes the state of a node that isn't serving, for the startup error.
     async fn why_not_ready(&self, node: NodeId) -> String {
-        let Endpoints { client, folder, .. } = &self.members[&node].endpoints;
+        let Endpoints { client, directory, .. } = &self.members[&node].endpoints;
         let listening = self.place.listening(node);
         let state = if TcpStream::connect(*client).await.is_ok() {
             let rejection = self.probes.of(node).rejection().await;
@@ -381,7 +389,7 @@ impl Cluster {
             format!("must listen on {client}, but listens on {}", listening.iter().join(" "))
         };
         let restarts = self.supervised_restarts().iter().map(|sentence| format!("; {sentence}")).join("");
-        format!("{node} {state}, and its output is in {}{restarts}", folder.display())
+        format!("{node} {state}, and its output is in {}{restarts}", directory.display())
     }
 
     /// Fails if a node has exited, or if the environment reports a startup failure.

@@ -33,7 +33,7 @@ while :; do "$@"; echo $? >>"$exits"; sleep 0.5; done"#;
 
 /// Wraps `launch` in the supervisor script, which restarts the node whenever it exits.
 pub(super) fn supervised(launch: Launch, endpoints: &Endpoints) -> Launch {
-    let exits = endpoints.folder.join(EXITS);
+    let exits = endpoints.directory.join(EXITS);
     let mut arguments: Vec<OsString> = ["-c", SUPERVISOR, "supervisor"].map(OsString::from).into();
     arguments.extend([exits.into(), launch.program.into()]);
     arguments.extend(launch.arguments);
@@ -68,7 +68,7 @@ impl Cluster {
     }
 
     fn has_just_failed(&self, node: NodeId) -> bool {
-        let exits = self.members[&node].endpoints.folder.join(EXITS);
+        let exits = self.members[&node].endpoints.directory.join(EXITS);
         let age = fs::metadata(&exits)
             .and_then(|file| file.modified())
             .map(|time| time.elapsed().unwrap_or_default());
@@ -79,7 +79,7 @@ impl Cluster {
     /// Returns a message for each node that was restarted automatically.
     pub(crate) fn supervised_restarts(&self) -> Vec<String> {
         let describe = |node| {
-            let exits = fs::read_to_string(self.members.get(&node)?.endpoints.folder.join(EXITS)).ok()?;
+            let exits = fs::read_to_string(self.members.get(&node)?.endpoints.directory.join(EXITS)).ok()?;
             let times = count(exits.lines().count(), "time");
             let code = exits.lines().last()?;
             Some(format!(

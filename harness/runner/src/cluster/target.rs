@@ -186,12 +186,12 @@ impl Target for Cluster {
     }
 
     fn skew(&mut self, nodes: &Nodes, skew: Skew) -> io::Result<BTreeMap<NodeId, ClockReading>> {
-        let folders = self.fault_folders(nodes)?;
-        self.clocks.skew(&folders, skew)
+        let directories = self.fault_directories(nodes)?;
+        self.clocks.skew(&directories, skew)
     }
 
     fn reset_clock(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, ClockReading>> {
-        let folders = self.fault_folders(nodes)?;
-        self.clocks.reset(&folders)
+        let directories = self.fault_directories(nodes)?;
+        self.clocks.reset(&directories)
     }
 }

@@ -198,8 +198,8 @@ mod tests {
 
     #[test]
     fn upgrade_counts_only_if_another_program_has_run() {
-        let folder = tempfile::tempdir().unwrap();
-        let [old, new, link] = ["old", "new", "link"].map(|name| folder.path().join(name));
+        let directory = tempfile::tempdir().unwrap();
+        let [old, new, link] = ["old", "new", "link"].map(|name| directory.path().join(name));
         fs::write(&old, "true").unwrap();
         fs::write(&new, "true").unwrap();
         assert!(Switch::new(old.clone(), new.clone()).objection().unwrap().ends_with("that it ran before"));

@@ -28,6 +28,7 @@ pub(super) use self::retries::Retries;
 use crate::cluster::Cluster;
 use crate::cluster::disks::{PowerLoss, Repair};
 use crate::cluster::probe::Leadership;
+use crate::directory::RealRunDirectory;
 use crate::error::Error;
 use crate::execution::aftermath::{self, Aftermath};
 use crate::execution::failover::Failovers;
@@ -37,7 +38,6 @@ use crate::execution::progress::Progress;
 use crate::execution::recorder::Recorder;
 use crate::execution::required_faults::Injection;
 use crate::execution::stalled_election::{ElectionWatch, Observation};
-use crate::folder::Folder;
 
 /// Applies the decisions of the nemesis to a cluster, and records them.
 pub(crate) struct Player {
@@ -48,7 +48,7 @@ pub(crate) struct Player {
     /// Records the faults in the history.
     pub(crate) recorder: Arc<Recorder>,
     /// The run directory, to which `schedule.toml` is written.
-    pub(crate) folder: Folder,
+    pub(crate) directory: RealRunDirectory,
     /// The current leader.
     pub(crate) leader: watch::Receiver<Leadership>,
     /// Receives a progress message for each fault that is injected, healed or skipped.
@@ -425,7 +425,7 @@ impl Player {
     /// Saves the faults so far to `schedule.toml`, so that they can be replayed even if the run is killed.
     fn save_schedule(&self) -> Result<(), Error> {
         let begins = Time::default().after(self.recorder.schedule_start());
-        self.folder.write_or_defer("schedule.toml", self.nemesis.replay(begins))
+        self.directory.write_or_defer("schedule.toml", self.nemesis.replay(begins))
     }
 
     /// Updates the progress and the schedule after a fault has begun or ended.

@@ -50,7 +50,7 @@ pub struct Live {
 /// Receives the progress of a run. It is called from several threads, and must return quickly.
 pub trait Progress: Send + Sync {
     /// Reports that the plan was accepted, with the seed and the run directory.
-    fn begun(&self, _seed: u64, _folder: &Path) {}
+    fn begun(&self, _seed: u64, _directory: &Path) {}
     /// Reports that a new phase has begun.
     fn phase(&self, _phase: Phase) {}
     /// Describes the current step of a phase, such as the wait for an invariant.

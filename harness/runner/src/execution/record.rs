@@ -16,7 +16,7 @@ use super::findings::{Check, Failings, Program, Sent, Untested};
 use super::recorder::Violation;
 use super::statistics::Figures;
 use crate::cluster::leaders::LeaderChange;
-use crate::folder::KeptData;
+use crate::directory::KeptData;
 use crate::logs::LogReport;
 use crate::settings::layout::{Layout, LeaderSource};
 

@@ -486,8 +486,8 @@ mod tests {
 
     #[test]
     fn lines_are_in_the_file_when_a_call_returns() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("history.jsonl");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("history.jsonl");
         let recorder = Recorder::new(File::create(&path).unwrap());
         let lines = || fs::read_to_string(&path).unwrap().lines().count();
 
@@ -512,8 +512,8 @@ mod tests {
 
     #[test]
     fn client_state_counts_open_and_lost_ops_by_node() {
-        let folder = tempfile::tempdir().unwrap();
-        let recorder = Recorder::new(File::create(folder.path().join("history")).unwrap());
+        let directory = tempfile::tempdir().unwrap();
+        let recorder = Recorder::new(File::create(directory.path().join("history")).unwrap());
         let ask = |process, node| recorder.invoke(Process(process), NodeId(node), None, op("read")).unwrap();
         let end = |process, outcome| {
             recorder.complete(Process(process), outcome, None, Meaning::default()).unwrap()
@@ -533,8 +533,8 @@ mod tests {
 
     #[test]
     fn invalid_response_is_a_violation_and_an_info() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("history.jsonl");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("history.jsonl");
         let recorder = Recorder::new(File::create(&path).unwrap());
         for process in 0..2 * MAX_KEPT as u64 {
             recorder.invoke(Process(process), NodeId(2), Some(Key::new("k0")), op("read")).unwrap();
@@ -556,8 +556,8 @@ mod tests {
 
     #[test]
     fn retired_process_cannot_invoke_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let recorder = Recorder::new(File::create(folder.path().join("history")).unwrap());
+        let directory = tempfile::tempdir().unwrap();
+        let recorder = Recorder::new(File::create(directory.path().join("history")).unwrap());
         recorder.invoke(Process(3), NodeId(1), None, op("read")).unwrap();
         recorder.complete(Process(3), Outcome::Info("lost".to_owned()), None, Meaning::default()).unwrap();
         let error = recorder.invoke(Process(3), NodeId(1), None, op("read")).unwrap_err();

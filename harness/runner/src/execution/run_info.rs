@@ -11,8 +11,8 @@ use workload::Isolation;
 
 use crate::cluster::plan::Plan;
 use crate::cluster::{Cluster, Started};
+use crate::directory::{RealRunDirectory, RunSetup};
 use crate::error::Error;
-use crate::folder::{Folder, RunSetup};
 use crate::paths::find_program_of;
 use crate::settings::options::NetworkKind;
 use crate::settings::secrets::for_each_text;
@@ -30,7 +30,7 @@ pub(super) struct RunInfo {
 
 impl RunInfo {
     /// Writes `run.json`, replacing any earlier version.
-    pub(super) fn write(&self, plan: &Plan, folder: &Folder) -> Result<(), Error> {
+    pub(super) fn write(&self, plan: &Plan, directory: &RealRunDirectory) -> Result<(), Error> {
         let Plan { workload, layout, .. } = plan;
         let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let network = plan.network.kind.unwrap_or(NetworkKind::Proxy);
@@ -80,7 +80,7 @@ impl RunInfo {
                 _ => for_each_text(value, &mut |text| *text = layout.secrets.concealed(text)),
             }
         }
-        folder.write_or_defer(RunSetup::FILE, format!("{run:#}\n"))
+        directory.write_or_defer(RunSetup::FILE, format!("{run:#}\n"))
     }
 }
 

@@ -76,8 +76,8 @@ impl Focus {
 
 /// Selects the lines of `nodes.log` for the HTML report, in chronological order. The result is empty if the
 /// run directory has no `nodes.log`.
-pub(crate) fn excerpt(folder: &Path, focus: Option<Focus>, story: &[StoryEvent]) -> Vec<LogLine> {
-    let path = folder.join(FILE);
+pub(crate) fn excerpt(directory: &Path, focus: Option<Focus>, story: &[StoryEvent]) -> Vec<LogLine> {
+    let path = directory.join(FILE);
     match focus {
         Some(Focus { cause, evidence }) => {
             // Prefer log lines near the events in `story`, which explain the finding. `evidence` is only the

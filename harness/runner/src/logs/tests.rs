@@ -13,16 +13,16 @@ use crate::capture::{Capture, Transcript};
 /// The output files of two fake nodes, with controlled timestamps. The history begins one second after
 /// `start`.
 struct Nodes {
-    folder: TempDir,
+    directory: TempDir,
     output: [Arc<Transcript>; 2],
     start: Instant,
 }
 
 impl Nodes {
     fn new() -> Nodes {
-        let folder = tempfile::tempdir().unwrap();
-        let output = ["1", "2"].map(|node| Arc::new(Transcript::new(&folder.path().join(node))));
-        Nodes { output, folder, start: Instant::now() }
+        let directory = tempfile::tempdir().unwrap();
+        let output = ["1", "2"].map(|node| Arc::new(Transcript::new(&directory.path().join(node))));
+        Nodes { output, directory, start: Instant::now() }
     }
 
     fn print(&mut self, millis: u64, node: usize, output: impl AsRef<[u8]>) {
@@ -44,7 +44,7 @@ impl Nodes {
             patterns: &BTreeMap::new(),
             conceal: &str::to_owned,
         };
-        let path = self.folder.path().join(FILE);
+        let path = self.directory.path().join(FILE);
         let report = merge.write_within(File::create(&path).unwrap(), copied, searched);
         (fs::read_to_string(path).unwrap(), report)
     }
@@ -74,7 +74,7 @@ fn lines_are_timestamped_and_escaped() {
         report.lines(),
         ["n1 logged at 3.000 s: CRITICAL:\tentry 7 diverged (the first of 2 such lines)"]
     );
-    let shown = excerpt(nodes.folder.path(), None, &[]);
+    let shown = excerpt(nodes.directory.path(), None, &[]);
     assert_eq!((shown.len(), shown[5].kind, &*shown[5].text), (9, LogKind::Mark, "kill n1 begins"));
 }
 
@@ -105,7 +105,7 @@ fn excerpt_is_bounded_and_keeps_the_lines_near_the_contradiction() {
     nodes.print(2000, 2, "early\n");
     nodes.print(4000, 2, "quiet\n");
     nodes.merge(1 << 20, 1 << 20);
-    let shown = excerpt::choose(&nodes.folder.path().join(FILE), &(1.5..=7.5), &[6.0], &[]);
+    let shown = excerpt::choose(&nodes.directory.path().join(FILE), &(1.5..=7.5), &[6.0], &[]);
     let has = |text: &str| shown.iter().any(|line| line.text == text);
     assert!(shown.len() < 500 && shown.is_sorted_by(|one, next| one.seconds <= next.seconds));
     assert_eq!(
@@ -119,7 +119,7 @@ fn excerpt_is_bounded_and_keeps_the_lines_near_the_contradiction() {
 fn output_that_a_node_removes_counts_as_not_searched() {
     let mut nodes = Nodes::new();
     let capture = Capture::default();
-    nodes.output[0] = capture.open(&nodes.folder.path().join("1")).unwrap();
+    nodes.output[0] = capture.open(&nodes.directory.path().join("1")).unwrap();
     nodes.print(2000, 1, "FATAL: diverged\n");
     capture.finish();
     fs::remove_file(nodes.output[0].path()).unwrap();

@@ -9,8 +9,8 @@ use report::words::{program, quote};
 
 use crate::cluster::plan::Plan;
 
-/// Returns the commands for the run in `folder`. The command that replays its faults uses `time_limit`.
-pub(crate) fn of_run(plan: &Plan, time_limit: Duration, folder: &Path) -> Commands {
+/// Returns the commands for the run in `directory`. The command that replays its faults uses `time_limit`.
+pub(crate) fn of_run(plan: &Plan, time_limit: Duration, directory: &Path) -> Commands {
     let join = |words: &[String]| words.iter().map(|word| quote(word)).join(" ");
     let run = format!("{}{} run", plan.layout.compose_variables().shell_prefix(), program());
 
@@ -18,12 +18,12 @@ pub(crate) fn of_run(plan: &Plan, time_limit: Duration, folder: &Path) -> Comman
     // script.
     let can_repeat_faults = !plan.faults.is_empty() && plan.load.script.is_none();
     let same_faults = can_repeat_faults.then(|| {
-        let schedule = quote(&folder.join("schedule.toml").to_string_lossy());
+        let schedule = quote(&directory.join("schedule.toml").to_string_lossy());
         let flags = join(&plan.output.flags_without_faults);
         format!("{run} --schedule {schedule} {flags} --time-limit {}", time_limit.as_secs_f64())
     });
     Commands {
-        check: format!("{} check {}", program(), quote(&folder.to_string_lossy())),
+        check: format!("{} check {}", program(), quote(&directory.to_string_lossy())),
         same_faults,
         repeat: format!("{run} {}", join(&plan.output.repeat_flags)),
     }

@@ -12,12 +12,12 @@ use serde_json::json;
 
 use crate::cluster::leaders::LeaderChange;
 use crate::cluster::plan::Plan;
+use crate::directory::{KeptData, RealRunDirectory};
 use crate::error::Error;
 use crate::execution::final_check::Checked;
 use crate::execution::findings::Check;
 use crate::execution::outcome::{Ending, Outcome};
 use crate::execution::play::Played;
-use crate::folder::{Folder, KeptData};
 use crate::logs::{self, Growth};
 use crate::results::details::write_logs;
 use crate::results::judgment::Facts;
@@ -32,7 +32,7 @@ pub(crate) fn conclude(
     outcome: Outcome,
     output: &[Growth],
     plan: &Plan,
-    folder: &Folder,
+    directory: &RealRunDirectory,
     case_file: Option<&str>,
     commands: Commands,
 ) -> Result<RealRun, Error> {
@@ -41,7 +41,7 @@ pub(crate) fn conclude(
     let mut history = checked.history.untyped();
     redact_errors(&mut history, layout);
     let zero = recorder.instant(Time::default());
-    record.details.logs = write_logs(folder, output, zero, &history, &ending.played, layout);
+    record.details.logs = write_logs(directory, output, zero, &history, &ending.played, layout);
     let tally = recorder.tally();
 
     // Decide the verdict.
@@ -82,19 +82,19 @@ pub(crate) fn conclude(
 
     // Say what the run leaves behind, and how to repeat it.
     let keeps_data = plan.output.keep.keeps(record.verdict == Valid);
-    observed.data = keep_data(folder, keeps_data, !record.findings.is_empty())?;
-    record.folder = Some(folder.path().to_owned());
+    observed.data = keep_data(directory, keeps_data, !record.findings.is_empty())?;
+    record.directory = Some(directory.path().to_owned());
     // Store null if the caller passed no case file, or a case file that isn't JSON.
     record.case = case_file.unwrap_or_default().parse().unwrap_or_default();
     record.commands = commands;
 
     // Save the record last, because its presence marks the run as finished.
     let certificates = take_certificates(&mut record.details.checks, checked.totals.is_none());
-    html::write(&record, &history, &shown, checked.totals.as_ref(), plan, folder);
+    html::write(&record, &history, &shown, checked.totals.as_ref(), plan, directory);
     if let Some(certificates) = certificates {
-        folder.write_optional(CERTIFICATES, &certificates);
+        directory.write_optional(CERTIFICATES, &certificates);
     }
-    save_record(&mut record, folder)?;
+    save_record(&mut record, directory)?;
     Ok(record)
 }
 
@@ -129,24 +129,24 @@ fn add_faults(record: &mut RealRun, played: Played) {
 
 /// Saves a run's record. If the disk is full, deletes optional files until the record fits. If it never does,
 /// only warns, because the caller can still print the verdict.
-fn save_record(record: &mut RealRun, folder: &Folder) -> Result<(), Error> {
-    let directory = report::Folder::open(folder.path())?;
-    for optional in [CERTIFICATES, logs::FILE, report::Folder::PAGE] {
-        if record.save(&directory).is_ok() {
+fn save_record(record: &mut RealRun, directory: &RealRunDirectory) -> Result<(), Error> {
+    let output = report::RunDirectory::open(directory.path())?;
+    for optional in [CERTIFICATES, logs::FILE, report::RunDirectory::PAGE] {
+        if record.save(&output).is_ok() {
             return Ok(());
         }
-        if fs::remove_file(folder.file(optional)).is_ok() {
+        if fs::remove_file(directory.file(optional)).is_ok() {
             record.details.notes.push(format!("{optional} was deleted, because the disk is full"));
         }
     }
-    if record.save(&directory).is_ok() {
+    if record.save(&output).is_ok() {
         return Ok(());
     }
-    if record.details.data.is_some() && folder.drop_data().is_ok() {
+    if record.details.data.is_some() && directory.drop_data().is_ok() {
         record.details.data = None;
         record.details.notes.push("the data of the nodes was deleted, because the disk is full".to_owned());
     }
-    if let Err(error) = record.save(&directory) {
+    if let Err(error) = record.save(&output) {
         tracing::warn!("the results were not saved: {error}");
     }
     Ok(())
@@ -180,18 +180,22 @@ fn count_writes(checked: &Checked, history: &History<Untyped<'_>, ()>, is_invali
 
 /// Deletes the nodes' data unless `is_kept` is set, and returns what remains. If there are findings, the
 /// files from power failures are kept as evidence.
-fn keep_data(folder: &Folder, is_kept: bool, has_findings: bool) -> Result<Option<KeptData>, Error> {
+fn keep_data(
+    directory: &RealRunDirectory,
+    is_kept: bool,
+    has_findings: bool,
+) -> Result<Option<KeptData>, Error> {
     if is_kept {
-        if let Err(error) = folder.fetch_data() {
+        if let Err(error) = directory.fetch_data() {
             tracing::warn!("the data of the nodes was not kept: {error}");
-            folder.drop_data()?;
+            directory.drop_data()?;
         }
     } else if has_findings {
-        folder.drop_data_except_power_failures()?;
+        directory.drop_data_except_power_failures()?;
     } else {
-        folder.drop_data()?;
+        directory.drop_data()?;
     }
-    Ok(folder.data())
+    Ok(directory.data())
 }
 
 fn notes_on_leaders(

@@ -12,15 +12,15 @@ use serde_json::Value;
 
 use crate::capture::free_space;
 use crate::cluster::disks::Repair;
+use crate::directory::RealRunDirectory;
 use crate::execution::play::Played;
-use crate::folder::Folder;
 use crate::logs::{self, Growth, LogReport, Mark, Merge};
 use crate::settings::layout::Layout;
 
 /// Searches the nodes' output and writes `nodes.log`, as far as the disk has room for it. `zero` is the time
 /// 0 of the history.
 pub(super) fn write_logs<Op, Ret>(
-    folder: &Folder,
+    directory: &RealRunDirectory,
     files: &[Growth],
     zero: Instant,
     history: &History<Op, Ret>,
@@ -39,8 +39,8 @@ pub(super) fn write_logs<Op, Ret>(
 
     let conceal = |line: &str| layout.concealed_log(line);
     let merge = Merge { files, zero, marks, stopped, patterns: &layout.output_patterns, conceal: &conceal };
-    match folder.create_file(logs::FILE) {
-        Ok(file) => merge.write_to(file, free_space(folder.path()).unwrap_or(u64::MAX)),
+    match directory.create_file(logs::FILE) {
+        Ok(file) => merge.write_to(file, free_space(directory.path()).unwrap_or(u64::MAX)),
         Err(_) => merge.write_to(io::sink(), 0),
     }
 }

@@ -17,8 +17,8 @@ use workload::application::Ruling;
 
 use super::{Observed, Program, RealRun, Sent, Untested};
 use crate::cluster::plan::Plan;
+use crate::directory::{RealRunDirectory, RunSetup};
 use crate::error::Error;
-use crate::folder::{Folder, RunSetup};
 use crate::logs::{self, Focus};
 
 /// A history, and the results of checking it.
@@ -76,7 +76,7 @@ pub fn html_of_stored_run(
 
 /// Returns the title of a stored run, or `None` unless it is a real run that has finished.
 fn stored_title(record: &RealRun) -> Option<String> {
-    let setup = RunSetup::read(record.folder.as_ref()?).ok()?;
+    let setup = RunSetup::read(record.directory.as_ref()?).ok()?;
     Some(title(&record.details.program, &setup.workload?, &setup.nemesis?, setup.seed?))
 }
 
@@ -87,20 +87,20 @@ pub(super) fn write(
     assessment: &Assessment,
     totals: Option<&Totals>,
     plan: &Plan,
-    folder: &Folder,
+    directory: &RealRunDirectory,
 ) {
     let observed = &record.details;
     let title = title_of(&observed.program, plan);
     let diagnosis = observed.full_diagnosis.as_ref();
     let remarks = observed.checks.iter().flat_map(|check| &check.remarks).cloned().collect_vec();
     let checked = CheckedHistory { history, totals, assessment, diagnosis, remarks: &remarks };
-    let html = render(record, &title, folder.path(), checked);
-    folder.write_optional(report::Folder::PAGE, html.as_bytes());
+    let html = render(record, &title, directory.path(), checked);
+    directory.write_optional(report::RunDirectory::PAGE, html.as_bytes());
 }
 
 /// Writes a report if this error is a crash during the first startup. Such a run has no history.
 pub(crate) fn write_for_startup_crash(error: &Error, plan: &Plan) -> Result<(), Error> {
-    let Some((finding, directory)) = error.finding(&plan.layout).zip(error.run_folder()) else {
+    let Some((finding, directory)) = error.finding(&plan.layout).zip(error.run_directory()) else {
         return Ok(());
     };
     let program = Program { system: plan.system.spec().name.clone(), ..Program::default() };
@@ -114,7 +114,7 @@ pub(crate) fn write_for_startup_crash(error: &Error, plan: &Plan) -> Result<(), 
     let coverage = coverage_lines(&record.details, Vec::new());
     let page = page(&record, &history.untyped(), &assessment, None);
     let html = page.render_plain(&title, &coverage, &[], &Html::default());
-    Folder::open(directory)?.write_optional(report::Folder::PAGE, html.as_bytes());
+    RealRunDirectory::open(directory)?.write_optional(report::RunDirectory::PAGE, html.as_bytes());
     Ok(())
 }
 

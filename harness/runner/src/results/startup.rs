@@ -43,9 +43,9 @@ impl Error {
     }
 
     /// Returns the directory of the run, if a node exited during the first startup.
-    pub fn run_folder(&self) -> Option<&Path> {
+    pub fn run_directory(&self) -> Option<&Path> {
         match self {
-            Error::UserSystem(error) => error.run_folder(),
+            Error::UserSystem(error) => error.run_directory(),
             // The file is `RUN/nodes/NODE/stderr`.
             Error::Start { stderr, .. } => stderr.ancestors().nth(3),
             _ => None,

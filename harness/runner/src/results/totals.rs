@@ -13,7 +13,7 @@ pub fn outcome(record: &RealRun) -> Outcome {
         faults: record.faults.len() as u64,
         coverage: record.coverage.clone(),
         repeat: record.commands.repeat.clone(),
-        folder: record.folder.clone(),
+        directory: record.directory.clone(),
         ..Outcome::default()
     };
 

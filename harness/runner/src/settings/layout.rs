@@ -179,7 +179,7 @@ impl Layout {
     /// `None` unless the node runs a system from the built-in catalog.
     pub fn unpacked_scripts(&self, node: NodeId, run: &Path) -> Option<PathBuf> {
         let files = self.start_files.get(&node)?;
-        matches!(files, Files::BuiltIn { .. }).then(|| files.folder(run))
+        matches!(files, Files::BuiltIn { .. }).then(|| files.directory(run))
     }
 
     /// Returns the display names of the nodes, such as `db (n2)`. The role is omitted if the cluster has only

@@ -177,9 +177,9 @@ mod tests {
     #[test]
     fn unpacked_entry_is_the_same_system() {
         for entry in entries() {
-            let folder = tempfile::tempdir().unwrap();
-            entry.unpack(folder.path()).unwrap();
-            let copy = load::read(&folder.path().join("system.toml")).unwrap();
+            let directory = tempfile::tempdir().unwrap();
+            entry.unpack(directory.path()).unwrap();
+            let copy = load::read(&directory.path().join("system.toml")).unwrap();
             assert_eq!(copy.about, entry.description().about);
         }
     }

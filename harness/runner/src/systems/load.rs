@@ -18,7 +18,7 @@ pub(crate) fn read(path: &Path) -> Result<Description, Error> {
     let invalid = |why: &dyn Display| Error::Plan(format!("{}: {why}", path.display()));
     let absolute = std::path::absolute(path).map_err(|error| invalid(&error))?;
     let text = text_of(path)?;
-    let files = Files::Folder(absolute.parent().unwrap_or(Path::new("/")).to_owned());
+    let files = Files::Directory(absolute.parent().unwrap_or(Path::new("/")).to_owned());
 
     // Load the Compose project first, because the rest of the file can refer to its services as roles.
     let mut context = context();
@@ -43,8 +43,8 @@ pub(super) fn text_of(path: &Path) -> Result<String, Error> {
 /// Describes the external cluster at this URL by generating a minimal system file.
 pub(super) fn of_url(text: &str, password: Option<Password>) -> Result<Description, Error> {
     let invalid = |why: &dyn Display| Error::Plan(format!("this URL cannot be used: {why}"));
-    let folder = std::env::current_dir().map_err(Error::file(Path::new(".")))?;
-    let url = WrittenUrl::parse(text).map_err(|error| invalid(&error))?.relative_to(&folder);
+    let directory = std::env::current_dir().map_err(Error::file(Path::new(".")))?;
+    let url = WrittenUrl::parse(text).map_err(|error| invalid(&error))?.relative_to(&directory);
     let protocol = url.protocol();
     if registry::client(protocol).is_none() {
         return Err(invalid(
@@ -57,7 +57,7 @@ pub(super) fn of_url(text: &str, password: Option<Password>) -> Result<Descripti
     let resolved = url.resolve(&given, &process_environment()).map_err(|error| invalid(&error))?;
     let addresses = toml::Value::from(url.without_password());
     let text = format!("name = '{protocol}'\nprotocol = '{protocol}'\naddresses = {addresses}");
-    let mut file = parse(&text, &Files::Folder(folder)).map_err(|error| invalid(&error))?;
+    let mut file = parse(&text, &Files::Directory(directory)).map_err(|error| invalid(&error))?;
     file.roles[0].runs = Runs::Already(Box::new(resolved));
     Ok(file)
 }

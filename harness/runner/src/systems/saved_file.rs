@@ -10,19 +10,20 @@ use std::path::Path;
 use toml::{Table, Value};
 
 use crate::classifier::{Classifier, for_each_named_value, text_of};
+use crate::directory::RealRunDirectory;
 use crate::error::Error;
-use crate::folder::Folder;
 use crate::settings::secrets::{REDACTED, Secrets};
 
 const FILE: &str = "system.toml";
 
 /// Writes a redacted copy of the system file at `path` into the run's directory.
-pub(crate) fn save(path: &Path, secrets: &Secrets, folder: &Folder) -> Result<(), Error> {
+pub(crate) fn save(path: &Path, secrets: &Secrets, directory: &RealRunDirectory) -> Result<(), Error> {
     let error = |why: &dyn std::fmt::Display| Error::Plan(format!("{}: {why}", path.display()));
     let text = super::load::text_of(path)?;
     let file = text.parse().map_err(|_| error(&"the file has changed, and is no longer valid TOML"))?;
     let copy = redacted(file, secrets);
-    folder.write(FILE, format!("# The system file of this run, without its comments and secrets.\n\n{copy}"))
+    directory
+        .write(FILE, format!("# The system file of this run, without its comments and secrets.\n\n{copy}"))
 }
 
 fn redacted(mut file: Table, secrets: &Secrets) -> Table {

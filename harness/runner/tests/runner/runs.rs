@@ -116,7 +116,7 @@ fn assert_valid(report: &RealRun) {
 /// `BAD_LUCK`, so that nightly CI retries the test.
 #[track_caller]
 fn assert_invalid_with_luck(report: &RealRun) {
-    let results = fs::read_to_string(folder_of(report).join("results.json")).unwrap();
+    let results = fs::read_to_string(directory_of(report).join("results.json")).unwrap();
     let results: Value = serde_json::from_str(&results).unwrap();
     let mut problems = ["findings", "doubts"].into_iter().flat_map(|key| results[key].as_array().unwrap());
     let has_missed = problems.all(|problem| problem["kind"] == "inconclusive");
@@ -129,8 +129,8 @@ fn has_many_ops(report: &RealRun) -> bool {
     report.details.figures.ops.ok >= 100
 }
 
-fn folder_of(report: &RealRun) -> &Path {
-    report.folder.as_deref().unwrap()
+fn directory_of(report: &RealRun) -> &Path {
+    report.directory.as_deref().unwrap()
 }
 
 fn has_ops_and_effective_fault(report: &RealRun) -> bool {
@@ -149,8 +149,8 @@ fn reasons_and_notes(report: &RealRun) -> String {
     format!("{:?} {:?}", report.reason, report.details.notes)
 }
 
-fn lines(folder: &Path, f: &str) -> Vec<Value> {
-    let history = fs::read_to_string(folder.join("history.jsonl")).unwrap();
+fn lines(directory: &Path, f: &str) -> Vec<Value> {
+    let history = fs::read_to_string(directory.join("history.jsonl")).unwrap();
     let lines = history.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     lines.filter(|line| line["f"] == f).collect()
 }
@@ -163,10 +163,10 @@ async fn correct_run_is_valid_and_writes_all_files() {
     assert_valid(&report);
     assert!(report.details.figures.p50_ms.is_some());
 
-    let folder = out.path().join("latest");
-    assert_eq!(fs::canonicalize(&folder).unwrap(), folder_of(&report));
+    let directory = out.path().join("latest");
+    assert_eq!(fs::canonicalize(&directory).unwrap(), directory_of(&report));
     let json = |name: &str| -> Value {
-        serde_json::from_str(&fs::read_to_string(folder.join(name)).unwrap()).unwrap()
+        serde_json::from_str(&fs::read_to_string(directory.join(name)).unwrap()).unwrap()
     };
     assert_eq!(json("results.json")["verdict"], "valid");
     let run = json("run.json");
@@ -175,11 +175,11 @@ async fn correct_run_is_valid_and_writes_all_files() {
     let program = fs::canonicalize(forgetful()).unwrap();
     assert_eq!(run["nodes"]["n1"]["program"], program.to_str().unwrap());
     assert_eq!(run["binary"]["path"], program.to_str().unwrap());
-    assert!(folder.join("certificate.json").exists());
-    let page = fs::read_to_string(folder.join("report.html")).unwrap();
+    assert!(directory.join("certificate.json").exists());
+    let page = fs::read_to_string(directory.join("report.html")).unwrap();
     assert!(page.contains("raft, register, faults: none, seed 7"), "{}", &page[..300]);
-    assert!(folder.join("nodes/n1/stderr").exists());
-    assert_eq!(lines(&folder, "await-health").len(), 2);
+    assert!(directory.join("nodes/n1/stderr").exists());
+    assert_eq!(lines(&directory, "await-health").len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -192,13 +192,13 @@ async fn lost_data_after_a_kill_is_invalid() {
     assert!(report.reason.is_some());
     assert!(faults_took_effect(&report), "{:?}", report.faults);
 
-    let kills = lines(folder_of(&report), "kill");
+    let kills = lines(directory_of(&report), "kill");
     assert_eq!(kills[0]["value"]["nodes"][0], "n1");
     assert_eq!(kills[1]["value"]["evidence"]["deaths"][0]["status"], "signal 9");
-    let heals = lines(folder_of(&report), "heal-kill");
+    let heals = lines(directory_of(&report), "heal-kill");
     assert!(heals[1]["value"]["evidence"]["births"][0]["pid"].is_u64());
 
-    let schedule = fs::read_to_string(folder_of(&report).join("schedule.toml")).unwrap();
+    let schedule = fs::read_to_string(directory_of(&report).join("schedule.toml")).unwrap();
     let schedule = Schedule::parse(&schedule, &Roles::single(nemesis::cluster(1))).unwrap();
     assert_eq!(schedule.steps.len(), report.faults.len());
 }
@@ -209,7 +209,7 @@ async fn recorded_faults_show_the_same_bug_again() {
     let out = tempfile::tempdir().unwrap();
     let report = go(plan_with_faults(&out, &[Kind::Kill])).await.unwrap();
     assert_invalid_with_luck(&report);
-    let schedule = fs::read_to_string(folder_of(&report).join("schedule.toml")).unwrap();
+    let schedule = fs::read_to_string(directory_of(&report).join("schedule.toml")).unwrap();
     let again = go(plan_with_schedule(&out, &schedule)).await.unwrap();
     assert_invalid_with_luck(&again);
     assert!(
@@ -239,9 +239,11 @@ async fn lost_data_after_a_restart_is_invalid() {
     assert_eq!(report.verdict, Verdict::Invalid, "{}", reasons_and_notes(&report));
     assert!(faults_took_effect(&report), "{:?}", report.faults);
     assert!(!reasons_and_notes(&report).contains("exited unexpectedly"), "{}", reasons_and_notes(&report));
-    let death = &lines(folder_of(&report), "restart")[1]["value"]["evidence"]["deaths"][0];
+    let death = &lines(directory_of(&report), "restart")[1]["value"]["evidence"]["deaths"][0];
     assert_eq!((&death["status"], &death["killed"]), (&Value::from("signal 15"), &Value::from(true)));
-    assert!(lines(folder_of(&report), "heal-restart")[1]["value"]["evidence"]["births"][0]["pid"].is_u64());
+    assert!(
+        lines(directory_of(&report), "heal-restart")[1]["value"]["evidence"]["births"][0]["pid"].is_u64()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -263,7 +265,7 @@ async fn restart_of_a_node_that_must_be_killed_counts_only_with_a_finding() {
     assert_eq!(fault.took_effect(), report.verdict == Verdict::Invalid, "{fault}");
     let was_forced = fault.reason().ends_with("no process stopped when it was asked to");
     assert!(was_forced || fault.ops == 0, "{fault}");
-    let death = &lines(folder_of(&report), "restart")[1]["value"]["evidence"]["deaths"][0];
+    let death = &lines(directory_of(&report), "restart")[1]["value"]["evidence"]["deaths"][0];
     assert_eq!((&death["status"], &death["killed"]), (&Value::from("signal 9"), &Value::from(false)));
 }
 
@@ -276,7 +278,7 @@ async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
         [[step]]\nwhen = \"leader-changed\"\nlasting = \"1s\"\nfault = \"kill\"\nnodes = \"one\"\n";
     let repeated = plan_with_schedule(&out, text);
     let report = go_until(repeated, |report| report.faults.len() >= 2).await;
-    let before = fs::read_to_string(folder_of(&report).join("history.jsonl")).unwrap();
+    let before = fs::read_to_string(directory_of(&report).join("history.jsonl")).unwrap();
     let before = before.lines().take_while(|line| !line.contains("\"nemesis\""));
     let invoked = before.filter(|line| line.contains("\"invoke\"")).count();
     assert!(invoked >= 60, "after {invoked} ops");
@@ -286,7 +288,7 @@ async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
         "kill one when leader-changed: not injected, the run had ended"
     );
 
-    let recorded = fs::read_to_string(folder_of(&report).join("schedule.toml")).unwrap();
+    let recorded = fs::read_to_string(directory_of(&report).join("schedule.toml")).unwrap();
     let recorded = Schedule::parse(&recorded, &Roles::single(nemesis::cluster(1))).unwrap();
     let applied = recorded.exact_faults().expect("a recorded schedule has fixed times only");
     let times: Vec<Time> = report.faults.iter().map(|fault| fault.began).collect();
@@ -303,7 +305,7 @@ async fn fail_fast_ends_the_run_at_the_first_violation() {
     let why = report.details.notes.iter().find(|note| note.starts_with("ended early"));
     assert!(why.is_some_and(|note| note.contains("returned 4711")), "{:?}", report.details.notes);
     assert_eq!(
-        lines(folder_of(&report), "await-health").len(),
+        lines(directory_of(&report), "await-health").len(),
         2,
         "the cluster recovers for the final reads"
     );
@@ -317,7 +319,7 @@ async fn fail_fast_does_not_end_a_valid_run() {
     plan.checks.fail_fast = true;
     let report = go_until(plan, has_many_ops).await;
     assert_valid(&report);
-    assert_eq!(lines(folder_of(&report), "await-health").len(), 2);
+    assert_eq!(lines(directory_of(&report), "await-health").len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -327,11 +329,12 @@ async fn data_that_no_client_wrote_is_invalid() {
     assert_eq!(report.verdict, Verdict::Invalid, "{}", reasons_and_notes(&report));
 
     let words = "a value that no client wrote: `blah`";
-    let results = fs::read_to_string(folder_of(&report).join("results.json")).unwrap();
+    let results = fs::read_to_string(directory_of(&report).join("results.json")).unwrap();
     let results: Value = serde_json::from_str(&results).unwrap();
     assert!(results["reason"].as_str().unwrap().contains(words), "{results:#}");
     let violation = &results["violations"][0];
-    let line = lines(folder_of(&report), "read").into_iter().find(|line| line["index"] == violation["index"]);
+    let line =
+        lines(directory_of(&report), "read").into_iter().find(|line| line["index"] == violation["index"]);
     let line = line.unwrap();
     assert_eq!((&line["type"], &line["node"]), (&Value::from("info"), &violation["node"]));
     assert!(line["error"].as_str().unwrap().contains(words), "{line}");
@@ -364,7 +367,7 @@ async fn kinds_of_fault_without_time_are_reported_as_untested() {
     short.injection.rhythm = Rhythm { calm: millis(300), on: millis(1500), off: LONG };
     let report = go_until(short, has_ops_and_effective_fault).await;
     assert_eq!(report.verdict, Verdict::Unknown);
-    let results = fs::read_to_string(folder_of(&report).join("results.json")).unwrap();
+    let results = fs::read_to_string(directory_of(&report).join("results.json")).unwrap();
     let results: Value = serde_json::from_str(&results).unwrap();
     assert_eq!(results["untested"].as_array().unwrap().len(), 1);
     assert_eq!(results["untested"][0]["fault"], "kill");
@@ -404,7 +407,7 @@ async fn run_that_is_cancelled_in_any_phase_is_unknown_and_has_a_report() {
         let report = run(plan(&out), Arc::new(CancelAt(phase, cancel.clone())), cancel).await.unwrap();
         assert_eq!(report.verdict, Verdict::Unknown, "{phase:?}");
         assert!(report.reason.as_ref().unwrap().contains("interrupted"), "{phase:?}");
-        assert!(folder_of(&report).join("report.html").exists(), "{phase:?}");
+        assert!(directory_of(&report).join("report.html").exists(), "{phase:?}");
     }
 }
 
@@ -435,10 +438,10 @@ async fn paused_node_loses_no_data() {
     let paused = plan_with_faults(&out, &[Kind::Pause]);
     let report = go_until(paused, has_ops_and_effective_fault).await;
     assert_valid(&report);
-    let state = |f: &str| lines(folder_of(&report), f)[1]["value"]["evidence"]["states"][0].clone();
+    let state = |f: &str| lines(directory_of(&report), f)[1]["value"]["evidence"]["states"][0].clone();
     let (before, after) = (state("pause"), state("heal-pause"));
     assert_eq!((&before["node"], &before["state"]), (&Value::from("n1"), &Value::from("T")));
-    assert_eq!(lines(folder_of(&report), "heal-pause")[1]["value"]["evidence"]["found"][0], before);
+    assert_eq!(lines(directory_of(&report), "heal-pause")[1]["value"]["evidence"]["found"][0], before);
     assert_eq!(before["pid"], after["pid"]);
     assert_ne!(after["state"], "T");
 }
@@ -467,8 +470,8 @@ impl Progress for EndNode {
 
 /// Writes a script for a node that exits with code 3 when the file `end` appears. After a restart, it runs
 /// normally.
-fn mortal(folder: &TempDir) -> PathBuf {
-    let [script, end, ended, pid] = ["mortal", "end", "ended", "pid"].map(|name| folder.path().join(name));
+fn mortal(directory: &TempDir) -> PathBuf {
+    let [script, end, ended, pid] = ["mortal", "end", "ended", "pid"].map(|name| directory.path().join(name));
     let node = forgetful();
     let signal = end.display();
     let mark = ended.display();

@@ -353,8 +353,8 @@ impl<M: Machine> Target for SimCluster<M> {
         for id in nodes {
             // Directory operations are rare, so aim only one in three sync failures at the directory, and the
             // rest at files.
-            let folder = disk_fault == DiskFault::FailedSync && self.misc_rng.random_ratio(1, 3);
-            let failing = if folder { Failing::Folder } else { Failing::File };
+            let directory = disk_fault == DiskFault::FailedSync && self.misc_rng.random_ratio(1, 3);
+            let failing = if directory { Failing::Directory } else { Failing::File };
             let ends = matches!(disk_fault, DiskFault::Full | DiskFault::FailedSync);
             let is_spared = ends && !self.can_end(*id);
             let node = self.node_mut(*id);

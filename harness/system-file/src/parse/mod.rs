@@ -301,7 +301,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         agree: reader.optional_command(document.agree)?,
         version: reader.optional_command(document.version)?,
         needs: reader.needs(document.needs)?,
-        path: document.path.iter().map(|folder| files.resolve(folder)).collect(),
+        path: document.path.iter().map(|directory| files.resolve(directory)).collect(),
         compose: compose.map(Spanned::into_inner),
         files: files.clone(),
         warnings: reader.warnings.take(),
@@ -538,8 +538,8 @@ impl Reader<'_> {
     fn name(&self, name: Option<Spanned<String>>) -> Result<String, ParseError> {
         let is_plain = |letter: char| letter.is_alphanumeric() || "-_.".contains(letter);
         let Some(name) = name else {
-            let folder = self.files.folder("".as_ref());
-            let name = folder.file_name().unwrap_or_default().to_string_lossy();
+            let directory = self.files.directory("".as_ref());
+            let name = directory.file_name().unwrap_or_default().to_string_lossy();
             return Ok(name.replace(|letter| !is_plain(letter), "-"));
         };
         if name.get_ref().is_empty() || !name.get_ref().chars().all(is_plain) {

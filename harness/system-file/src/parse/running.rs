@@ -81,7 +81,7 @@ impl Reader<'_> {
             WrittenUrl::parse(&addresses.as_slice()[0])
         };
         let url =
-            url.map_err(|why| self.error(span.clone(), why))?.relative_to(&self.files.folder("".as_ref()));
+            url.map_err(|why| self.error(span.clone(), why))?.relative_to(&self.files.directory("".as_ref()));
         // A client program may speak any protocol, so it accepts any URL.
         if let Some(protocol) = protocol.filter(|protocol| ![url.protocol(), "command"].contains(protocol)) {
             return Err(self.error(span, format!("this URL does not match the protocol `{protocol}`")));

@@ -17,7 +17,7 @@ fn parse(text: &str) -> Result<Description, String> {
         ("mysql", Some(Account::new("root", "test"))),
     ];
     let context = ParseContext::new(clients, vec!["private", "proxy"], Environment::default);
-    let files = Files::Folder(Path::new("/systems/my db").to_owned());
+    let files = Files::Directory(Path::new("/systems/my db").to_owned());
     super::parse(text, &files, &context).map_err(|error| error.to_string())
 }
 
@@ -366,7 +366,7 @@ fn parse_with_services(text: &str) -> Result<Description, ParseError> {
     let services = services.map(|(name, replicas)| (name.to_owned(), replicas)).into();
     let context = ParseContext::new(vec![("redis", None)], vec!["private"], Environment::default);
     let text = format!("compose = 'compose.yaml'\nprotocol = 'redis'\n{text}");
-    super::parse(&text, &Files::Folder("/app".into()), &context.with_services(services))
+    super::parse(&text, &Files::Directory("/app".into()), &context.with_services(services))
 }
 
 #[test]

@@ -185,10 +185,10 @@ impl Settings {
         }
     }
 
-    pub(crate) fn make_relative_to(&mut self, folder: &Path) {
+    pub(crate) fn make_relative_to(&mut self, directory: &Path) {
         for key in CERTIFICATES.into_iter().chain([Key::PasswordFile]) {
             if let Some(path) = self.file(key) {
-                self.set(key, &folder.join(path).to_string_lossy());
+                self.set(key, &directory.join(path).to_string_lossy());
             }
         }
     }

@@ -116,10 +116,10 @@ impl WrittenUrl {
         &self.public
     }
 
-    /// Resolves the URL's relative file paths against `folder`.
+    /// Resolves the URL's relative file paths against `directory`.
     #[must_use]
-    pub fn relative_to(mut self, folder: &Path) -> WrittenUrl {
-        self.settings.make_relative_to(folder);
+    pub fn relative_to(mut self, directory: &Path) -> WrittenUrl {
+        self.settings.make_relative_to(directory);
         self
     }
 

@@ -188,7 +188,7 @@ impl Mirror {
 
         let target = if kind == Kind::Symlink { fs::read_link(path)? } else { PathBuf::new() };
         self.apply(&Op::Create { name: Some(name), kind, mode, target: target.into_os_string().into_vec() });
-        if kind == Kind::Folder {
+        if kind == Kind::Directory {
             for child in sorted_names(path)? {
                 self.on_name_change((metadata.ino(), &child))?;
                 self.apply(&Op::Sync(inode));
@@ -398,7 +398,7 @@ impl Mirror {
 fn kind_of(metadata: &Metadata) -> Option<Kind> {
     match metadata.file_type() {
         kind if kind.is_file() => Some(Kind::File),
-        kind if kind.is_dir() => Some(Kind::Folder),
+        kind if kind.is_dir() => Some(Kind::Directory),
         kind if kind.is_symlink() => Some(Kind::Symlink),
         kind if kind.is_fifo() => Some(Kind::Fifo),
         _ => None,

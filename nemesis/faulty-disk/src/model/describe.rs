@@ -26,7 +26,8 @@ impl FileSystem {
 
     /// Iterates over `name` and the entries of its ancestor directories, towards the root.
     pub(super) fn upwards<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = &'a Name> {
-        std::iter::successors(Some(name), |(folder, _)| self.nodes.get(folder)?.name.as_ref()).take(MAX_DEPTH)
+        std::iter::successors(Some(name), |(directory, _)| self.nodes.get(directory)?.name.as_ref())
+            .take(MAX_DEPTH)
     }
 
     /// Describes an op, for example as `rename db.new to db`. Call this before applying the op.
@@ -39,7 +40,7 @@ impl FileSystem {
         let path = |inode: &Inode| other_path.map_or_else(|| self.path(*inode), str::to_owned);
         match op {
             Op::Create { name: None, .. } => "create an unnamed file".to_owned(),
-            Op::Create { name: Some(name), kind: Kind::Folder, .. } => {
+            Op::Create { name: Some(name), kind: Kind::Directory, .. } => {
                 format!("mkdir {}", self.path_of(name))
             }
             Op::Create { name: Some(name), .. } => format!("create {}", self.path_of(name)),
@@ -56,7 +57,7 @@ impl FileSystem {
             Op::SetTime(inode, _) => format!("set the time of {}", path(inode)),
             Op::Allocate(inode, bytes) => format!("allocate or free {}", part_of(&path(inode), bytes)),
             Op::Sync(Inode::ROOT) => "sync the data directory".to_owned(),
-            Op::Sync(inode) if self.node(*inode).kind == Kind::Folder => {
+            Op::Sync(inode) if self.node(*inode).kind == Kind::Directory => {
                 format!("sync the directory {}", path(inode))
             }
             Op::Sync(inode) => format!("sync {}", path(inode)),

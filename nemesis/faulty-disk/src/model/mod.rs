@@ -157,7 +157,7 @@ impl Node {
 impl FileSystem {
     /// A file system with these files, all of them durable.
     pub(crate) fn new(rules: Rules, image: &Image) -> FileSystem {
-        let root = Node { links: 1, ..Node::new(Kind::Folder, 0o700, Duration::ZERO, Content::default()) };
+        let root = Node { links: 1, ..Node::new(Kind::Directory, 0o700, Duration::ZERO, Content::default()) };
         let mut nodes = BTreeMap::from([(Inode::ROOT, root)]);
         let mut tree = Tree::default();
         let mut directories = BTreeMap::from([(Path::new(""), Inode::ROOT)]);
@@ -169,7 +169,7 @@ impl FileSystem {
                 nodes.entry(*inode).or_insert_with(|| Node::new(*kind, *mode, *modified, content.clone()));
             node.links += 1;
             node.name = Some(name);
-            if *kind == Kind::Folder {
+            if *kind == Kind::Directory {
                 directories.insert(path, *inode);
             }
         }
@@ -330,7 +330,7 @@ impl FileSystem {
             Op::Remove(name) | Op::Rename(_, name) => self.find(name),
             _ => None,
         };
-        let removed_directory = replaced.filter(|inode| self.node(*inode).kind == Kind::Folder);
+        let removed_directory = replaced.filter(|inode| self.node(*inode).kind == Kind::Directory);
 
         for &(name, to) in slots {
             self.set_modified(name.0, time);
@@ -416,7 +416,7 @@ impl FileSystem {
             for (name, &inode) in tree.entries(directory) {
                 let Node { kind, mode, modified, .. } = *self.node(inode);
                 let path = parent.join(name);
-                if kind == Kind::Folder {
+                if kind == Kind::Directory {
                     // List each directory only once. If only some of its renames survive a crash, a directory
                     // can end up with two names.
                     if !seen.insert(inode) {

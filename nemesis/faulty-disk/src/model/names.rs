@@ -106,15 +106,17 @@ impl Names {
         let mut tree = self.durable.clone();
         let mut lost = Vec::new();
         let mut lost_names = BTreeSet::new();
-        let mut folders_with_losses = BTreeSet::new();
+        let mut directories_with_losses = BTreeSet::new();
         for change in &self.pending {
             let builds_on_loss = change.needed_names().any(|name| lost_names.contains(name))
-                || change.removed_directory.is_some_and(|directory| folders_with_losses.contains(&directory));
+                || change
+                    .removed_directory
+                    .is_some_and(|directory| directories_with_losses.contains(&directory));
             if survives(change.op) && !builds_on_loss {
                 tree.apply(change);
             } else {
                 lost_names.extend(change.names());
-                folders_with_losses.extend(change.names().map(|(directory, _)| *directory));
+                directories_with_losses.extend(change.names().map(|(directory, _)| *directory));
                 lost.push(change);
             }
         }

@@ -20,7 +20,7 @@ pub enum Kind {
     /// A regular file.
     File,
     /// A directory.
-    Folder,
+    Directory,
     /// A symbolic link. Its content is the target.
     Symlink,
     /// A Unix socket.

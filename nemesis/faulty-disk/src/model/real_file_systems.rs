@@ -49,21 +49,21 @@ fn run(command: &mut Command) -> String {
 /// An image file on a loop mount.
 struct Mount {
     image: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Mount {
     fn new(image: PathBuf, options: &str) -> Mount {
-        let folder = image.with_extension("mounted");
-        fs::create_dir_all(&folder).unwrap();
-        run(Command::new("mount").args(["-o", options]).args([&image, &folder]));
-        Mount { image, folder }
+        let directory = image.with_extension("mounted");
+        fs::create_dir_all(&directory).unwrap();
+        run(Command::new("mount").args(["-o", options]).args([&image, &directory]));
+        Mount { image, directory }
     }
 
     /// Copies the image file. Returns `None` if the device was active during the copy, because the copy may
     /// then be inconsistent.
     fn copy(&self) -> Option<PathBuf> {
-        let device = run(Command::new("findmnt").args(["-no", "MAJ:MIN"]).arg(&self.folder));
+        let device = run(Command::new("findmnt").args(["-no", "MAJ:MIN"]).arg(&self.directory));
         let read = |name| fs::read_to_string(format!("/sys/dev/block/{device}/{name}")).unwrap();
         let before = read("stat");
         let was_idle = read("inflight").split_whitespace().all(|requests| requests == "0");
@@ -77,7 +77,7 @@ impl Mount {
 impl Drop for Mount {
     fn drop(&mut self) {
         // Ignore errors, because the mount also disappears with the test's mount namespace.
-        drop(Command::new("umount").arg(&self.folder).status());
+        drop(Command::new("umount").arg(&self.directory).status());
     }
 }
 
@@ -291,7 +291,7 @@ impl Program {
 
     fn name(&self, path: &str) -> Name {
         match path.split_once('/') {
-            Some((folder, name)) => (self.model.find(&self.name(folder)).unwrap(), name.into()),
+            Some((directory, name)) => (self.model.find(&self.name(directory)).unwrap(), name.into()),
             None => (Inode::ROOT, path.into()),
         }
     }
@@ -375,11 +375,12 @@ fn model_allows_all_states(file_system: &str, options: &str) {
     let mut ruled_out = Vec::new();
     let first_seed = u64::from(rand::random::<u32>());
     for seed in first_seed..first_seed + 2 * PROGRAMS {
-        let mut program = Program::set_up(original.folder.join(seed.to_string()), seed, file_system == "xfs");
+        let mut program =
+            Program::set_up(original.directory.join(seed.to_string()), seed, file_system == "xfs");
         program.run();
         let Some(copy) = original.copy() else { continue };
         let recovered = Mount::new(copy, options);
-        let left = Image::load(&recovered.folder.join(seed.to_string()), u64::MAX).unwrap();
+        let left = Image::load(&recovered.directory.join(seed.to_string()), u64::MAX).unwrap();
         if !allows(&program.model, &left) {
             ruled_out.push(format!("seed {seed}: {}\n{}", program.calls.join("; "), show(&left)));
         }

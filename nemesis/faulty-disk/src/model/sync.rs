@@ -25,7 +25,7 @@ impl FileSystem {
         if !is_data_only {
             last_needed = last_needed.max(node.last_change);
         }
-        let is_folder = node.kind == Kind::Folder;
+        let is_directory = node.kind == Kind::Directory;
         if node.file.dirty_since.is_none() {
             self.dirty.remove(&inode);
         }
@@ -33,7 +33,7 @@ impl FileSystem {
 
         match self.rules.names {
             NameModel::Journal => self.commit_journal(last_needed),
-            NameModel::Posix if is_folder => self.names.commit_directory(inode),
+            NameModel::Posix if is_directory => self.names.commit_directory(inode),
             NameModel::Posix => {}
         }
     }

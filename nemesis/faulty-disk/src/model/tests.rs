@@ -351,7 +351,7 @@ fn names_survive_in_order_only_with_a_journal() {
 #[test]
 fn posix_commits_names_only_on_directory_sync() {
     let mut disk = Scenario::new(Sector::Page, NameModel::Posix);
-    let directory = disk.create_at(at_top("d"), Kind::Folder);
+    let directory = disk.create_at(at_top("d"), Kind::Directory);
     let file = disk.create_at((directory, "f".into()), Kind::File);
     disk.apply(&Op::Sync(file));
     assert_eq!(disk.states(), ["", "d=", "d= d/f="]);
@@ -409,7 +409,7 @@ fn write_back_of_a_truncation_commits_earlier_names() {
 #[test]
 fn posix_removes_a_directory_only_after_its_entries() {
     let mut disk = Scenario::new(Sector::Page, NameModel::Posix);
-    let [from, to] = ["d", "e"].map(|name| disk.create_at(at_top(name), Kind::Folder));
+    let [from, to] = ["d", "e"].map(|name| disk.create_at(at_top(name), Kind::Directory));
     disk.create_at((from, "f".into()), Kind::File);
     disk.apply(&Op::SyncAll);
     disk.apply(&Op::Rename((from, "f".into()), (to, "f".into())));
@@ -423,7 +423,7 @@ fn posix_removes_a_directory_only_after_its_entries() {
 fn posix_moves_a_file_only_into_an_existing_directory() {
     let mut disk = Scenario::new(Sector::Page, NameModel::Posix);
     disk.existing("f", b"");
-    let directory = disk.create_at(at_top("d"), Kind::Folder);
+    let directory = disk.create_at(at_top("d"), Kind::Directory);
     disk.apply(&Op::Rename(at_top("f"), (directory, "f".into())));
     assert_eq!(disk.states(), ["d= d/f=", "d= f=", "f="]);
     disk.apply(&Op::Sync(directory));

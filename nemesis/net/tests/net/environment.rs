@@ -6,7 +6,7 @@ use nemesis_net::{Launch, Supervisor};
 
 #[test]
 fn variable_without_a_value_is_removed() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let launch = Launch {
         program: "/bin/sh".into(),
         arguments: vec!["-c".into(), "echo ${HOME-none} ${ADDED-none} [${EMPTY-none}]".into()],
@@ -15,10 +15,10 @@ fn variable_without_a_value_is_removed() {
             ("ADDED".into(), Some("here".into())),
             ("EMPTY".into(), Some("".into())),
         ],
-        stdout: folder.path().join("stdout"),
-        stderr: folder.path().join("stderr"),
+        stdout: directory.path().join("stdout"),
+        stderr: directory.path().join("stderr"),
         ..Launch::default()
     };
     Supervisor::start().unwrap().spawn(launch).unwrap().wait(false).unwrap();
-    assert_eq!(fs::read_to_string(folder.path().join("stdout")).unwrap(), "none here []\n");
+    assert_eq!(fs::read_to_string(directory.path().join("stdout")).unwrap(), "none here []\n");
 }

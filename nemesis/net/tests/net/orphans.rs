@@ -26,12 +26,12 @@ const ROLE: &str = "NEMESIS_NET_TEST_HARNESS";
 /// A shell script that starts a child in its own session, as `postgres` does, and prints the child's PID.
 const OUTSIDE: &str = "setsid sh -c 'echo $$; exec sleep 600' & wait";
 
-fn shell(folder: &Path, script: &str) -> Launch {
+fn shell(directory: &Path, script: &str) -> Launch {
     Launch {
         program: "/bin/sh".into(),
         arguments: vec!["-c".into(), script.into()],
-        stdout: folder.join("stdout"),
-        stderr: folder.join("stderr"),
+        stdout: directory.join("stdout"),
+        stderr: directory.join("stderr"),
         ..Launch::default()
     }
 }
@@ -58,7 +58,7 @@ fn becomes_true(what: impl Fn() -> bool) -> bool {
 #[test]
 fn acts_as_the_harness() {
     let Ok(role) = std::env::var(ROLE) else { return };
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     if role == "careless" {
         #[expect(clippy::zombie_processes, reason = "it is to outlive this process")]
         let node = Command::new("/bin/sh").args(["-c", "exec sleep 600"]).spawn().unwrap();
@@ -68,8 +68,8 @@ fn acts_as_the_harness() {
         "pausing-outside" => Some(OUTSIDE),
         _ => None,
     } {
-        let mut node = Supervisor::start().unwrap().spawn(shell(folder.path(), script)).unwrap();
-        let output = || fs::read_to_string(folder.path().join("stdout")).unwrap_or_default();
+        let mut node = Supervisor::start().unwrap().spawn(shell(directory.path(), script)).unwrap();
+        let output = || fs::read_to_string(directory.path().join("stdout")).unwrap_or_default();
         assert!(becomes_true(|| output().ends_with('\n')));
         if role == "pausing-outside" {
             node.pause().unwrap();
@@ -77,7 +77,7 @@ fn acts_as_the_harness() {
         println!("node {}", output());
         std::mem::forget(node);
     } else {
-        let mut node = Supervisor::start().unwrap().spawn(shell(folder.path(), "exec sleep 600")).unwrap();
+        let mut node = Supervisor::start().unwrap().spawn(shell(directory.path(), "exec sleep 600")).unwrap();
         if role == "pausing" {
             node.pause().unwrap();
             assert_eq!(node.await_standstill().unwrap(), Some('T'));
@@ -146,8 +146,8 @@ fn ordinary_child_outlives_its_harness() {
 
 #[test]
 fn node_outlives_the_calling_thread_but_not_its_handle() {
-    let folder = tempfile::tempdir().unwrap();
-    let launch = shell(folder.path(), "exec sleep 600");
+    let directory = tempfile::tempdir().unwrap();
+    let launch = shell(directory.path(), "exec sleep 600");
     let asked = thread::spawn(move || Supervisor::start().unwrap().spawn(launch).unwrap());
     let mut node = asked.join().unwrap();
     assert_eq!(node.ended().unwrap(), None);
@@ -159,11 +159,11 @@ fn node_outlives_the_calling_thread_but_not_its_handle() {
 
 #[test]
 fn killed_node_has_a_wait_status_and_its_successor_a_new_pid() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let supervisor = Supervisor::start().unwrap();
-    let launch = shell(folder.path(), "echo here; exec sleep 600");
+    let launch = shell(directory.path(), "echo here; exec sleep 600");
     let mut old = supervisor.spawn(launch.clone()).unwrap();
-    let output = || fs::read_to_string(folder.path().join("stdout")).unwrap();
+    let output = || fs::read_to_string(directory.path().join("stdout")).unwrap();
     assert!(becomes_true(|| output() == "here\n"));
     let ending = old.kill().unwrap();
     assert!(ending.killed());
@@ -176,11 +176,11 @@ fn killed_node_has_a_wait_status_and_its_successor_a_new_pid() {
 #[test]
 fn stop_signals_a_server_outside_the_group_and_reports_a_forced_kill() {
     for (on_signal, patience, is_orderly) in [("exit", DEADLINE, true), ("", Duration::from_secs(1), false)] {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let server = format!(r#"trap "{on_signal}" TERM; echo $$; while :; do sleep 0.1; done"#);
-        let wrapper = shell(folder.path(), &format!("setsid sh -c '{server}' & wait"));
+        let wrapper = shell(directory.path(), &format!("setsid sh -c '{server}' & wait"));
         let mut node = Supervisor::start().unwrap().spawn(wrapper).unwrap();
-        let output = || fs::read_to_string(folder.path().join("stdout")).unwrap();
+        let output = || fs::read_to_string(directory.path().join("stdout")).unwrap();
         assert!(becomes_true(|| output().ends_with('\n')));
 
         assert_eq!(node.stop(patience).unwrap().stopped(), is_orderly);
@@ -190,9 +190,9 @@ fn stop_signals_a_server_outside_the_group_and_reports_a_forced_kill() {
 
 #[test]
 fn halted_node_stands_still_and_its_kill_leaves_no_child() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut node = Supervisor::start().unwrap().spawn(shell(folder.path(), OUTSIDE)).unwrap();
-    let output = || fs::read_to_string(folder.path().join("stdout")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = Supervisor::start().unwrap().spawn(shell(directory.path(), OUTSIDE)).unwrap();
+    let output = || fs::read_to_string(directory.path().join("stdout")).unwrap();
     assert!(becomes_true(|| output().ends_with('\n')));
 
     node.halt().unwrap();
@@ -204,8 +204,8 @@ fn halted_node_stands_still_and_its_kill_leaves_no_child() {
 
 #[test]
 fn node_that_exited_does_not_count_as_killed() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut node = Supervisor::start().unwrap().spawn(shell(folder.path(), "exit 3")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = Supervisor::start().unwrap().spawn(shell(directory.path(), "exit 3")).unwrap();
     let pid = node.pid();
     assert!(becomes_true(|| !runs(pid)));
     let ending = node.kill().unwrap();
@@ -215,17 +215,17 @@ fn node_that_exited_does_not_count_as_killed() {
 
 #[test]
 fn paused_node_is_stopped_until_resumed() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // Use a busy loop instead of `sleep`. A shell that is spawning a child when SIGSTOP arrives may never
     // appear as stopped.
     let answering = "trap 'echo here' USR1; echo ready; while :; do :; done";
-    let mut node = Supervisor::start().unwrap().spawn(shell(folder.path(), answering)).unwrap();
-    let output = || fs::read_to_string(folder.path().join("stdout")).unwrap();
+    let mut node = Supervisor::start().unwrap().spawn(shell(directory.path(), answering)).unwrap();
+    let output = || fs::read_to_string(directory.path().join("stdout")).unwrap();
     assert!(becomes_true(|| output() == "ready\n"));
     node.pause().unwrap();
     assert_eq!(node.await_standstill().unwrap(), Some('T'));
     kill(Pid::from_raw(i32::try_from(node.pid()).unwrap()), Signal::SIGUSR1).unwrap();
-    let other = Supervisor::start().unwrap().spawn(shell(folder.path(), "sleep 0.1")).unwrap();
+    let other = Supervisor::start().unwrap().spawn(shell(directory.path(), "sleep 0.1")).unwrap();
     assert!(becomes_true(|| !runs(other.pid())), "another process runs meanwhile");
     assert_eq!(output(), "ready\n");
     assert_ne!(node.resume().unwrap().unwrap(), 'T');
@@ -234,8 +234,8 @@ fn paused_node_is_stopped_until_resumed() {
 
 #[test]
 fn state_shows_a_node_resumed_by_others() {
-    let folder = tempfile::tempdir().unwrap();
-    let endless = shell(folder.path(), "while :; do :; done");
+    let directory = tempfile::tempdir().unwrap();
+    let endless = shell(directory.path(), "while :; do :; done");
     let mut node = Supervisor::start().unwrap().spawn(endless).unwrap();
     assert_ne!(node.state().unwrap().unwrap(), 'T');
     node.pause().unwrap();
@@ -249,11 +249,11 @@ fn state_shows_a_node_resumed_by_others() {
 
 #[test]
 fn paused_node_can_be_killed_stopped_and_dropped() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let supervisor = Supervisor::start().unwrap();
     let paused = |name: &str, script: &str| {
-        let output = || fs::read_to_string(folder.path().join("stdout")).unwrap();
-        let mut node = supervisor.spawn(shell(folder.path(), script)).unwrap();
+        let output = || fs::read_to_string(directory.path().join("stdout")).unwrap();
+        let mut node = supervisor.spawn(shell(directory.path(), script)).unwrap();
         assert!(becomes_true(|| output().ends_with(&format!("{name}\n"))));
         node.pause().unwrap();
         assert_eq!(node.await_standstill().unwrap(), Some('T'));
@@ -276,43 +276,43 @@ fn paused_node_can_be_killed_stopped_and_dropped() {
 
 #[test]
 fn stop_kills_only_after_the_timeout() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let supervisor = Supervisor::start().unwrap();
-    let output = |word: &str| fs::read_to_string(folder.path().join("stdout")).unwrap().ends_with(word);
+    let output = |word: &str| fs::read_to_string(directory.path().join("stdout")).unwrap().ends_with(word);
 
     let polite = "trap 'exit 7' TERM; echo polite; while :; do sleep 0.01; done";
-    let mut polite = supervisor.spawn(shell(folder.path(), polite)).unwrap();
+    let mut polite = supervisor.spawn(shell(directory.path(), polite)).unwrap();
     assert!(becomes_true(|| output("polite\n")), "it handles the signal from here on");
     assert_eq!(polite.stop(DEADLINE).unwrap().status.code(), Some(7));
 
     let stubborn = "trap '' TERM; echo stubborn; while :; do sleep 0.01; done";
-    let mut stubborn = supervisor.spawn(shell(folder.path(), stubborn)).unwrap();
+    let mut stubborn = supervisor.spawn(shell(directory.path(), stubborn)).unwrap();
     assert!(becomes_true(|| output("stubborn\n")));
     assert_eq!(stubborn.stop(Duration::from_millis(50)).unwrap().status.signal(), Some(9));
 }
 
 #[test]
 fn launch_error_names_the_file() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let supervisor = Supervisor::start().unwrap();
-    let missing = Launch { program: "/nowhere/raft-node".into(), ..shell(folder.path(), "") };
+    let missing = Launch { program: "/nowhere/raft-node".into(), ..shell(directory.path(), "") };
     let error = supervisor.spawn(missing).unwrap_err();
     assert!(matches!(error, LaunchError::Program { .. }));
     assert!(error.to_string().starts_with("cannot start /nowhere/raft-node: "), "{error}");
-    let unwritable = Launch { stdout: folder.path().join("none/out"), ..shell(folder.path(), "") };
+    let unwritable = Launch { stdout: directory.path().join("none/out"), ..shell(directory.path(), "") };
     assert!(supervisor.spawn(unwritable).unwrap_err().to_string().contains("none/out"));
 }
 
 /// For a node started by a script without `exec`, faults must affect all of its processes.
 #[test]
 fn faults_affect_children_of_a_node() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let supervisor = Supervisor::start().unwrap();
     // Starts a node with a child, and returns the child's process id.
     let start = |name: &str, child: &str, and_then: &str| {
-        let file = folder.path().join(name);
+        let file = directory.path().join(name);
         let script = format!("{child} & echo $! >{}; {and_then}", file.display());
-        let node = supervisor.spawn(shell(folder.path(), &script)).unwrap();
+        let node = supervisor.spawn(shell(directory.path(), &script)).unwrap();
         let number = || fs::read_to_string(&file).ok()?.trim().parse::<u32>().ok();
         assert!(becomes_true(|| number().is_some()));
         (node, number().unwrap())
@@ -333,9 +333,9 @@ fn faults_affect_children_of_a_node() {
 
 #[test]
 fn faults_affect_descendants_outside_the_group() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut node = Supervisor::start().unwrap().spawn(shell(folder.path(), OUTSIDE)).unwrap();
-    let outside = || fs::read_to_string(folder.path().join("stdout")).unwrap().trim().parse::<u32>().ok();
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = Supervisor::start().unwrap().spawn(shell(directory.path(), OUTSIDE)).unwrap();
+    let outside = || fs::read_to_string(directory.path().join("stdout")).unwrap().trim().parse::<u32>().ok();
     assert!(becomes_true(|| outside().is_some()));
     let outside = outside().unwrap();
     let state = || fs::read_to_string(format!("/proc/{outside}/stat")).unwrap();
@@ -351,11 +351,12 @@ fn faults_affect_descendants_outside_the_group() {
 /// Some programs, such as `postgres`, won't run as root.
 #[test]
 fn root_is_hidden_from_a_program_that_rejects_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let launch = Launch { refuses_root: true, ..shell(folder.path(), "id -u; touch mine; exec sleep 600") };
-    let launch = Launch { folder: Some(folder.path().into()), ..launch };
+    let directory = tempfile::tempdir().unwrap();
+    let launch =
+        Launch { refuses_root: true, ..shell(directory.path(), "id -u; touch mine; exec sleep 600") };
+    let launch = Launch { directory: Some(directory.path().into()), ..launch };
     let mut node = Supervisor::start().unwrap().spawn(launch).unwrap();
-    assert!(becomes_true(|| folder.path().join("mine").exists()));
-    assert_ne!(fs::read_to_string(folder.path().join("stdout")).unwrap(), "0\n");
+    assert!(becomes_true(|| directory.path().join("mine").exists()));
+    assert_ne!(fs::read_to_string(directory.path().join("stdout")).unwrap(), "0\n");
     assert!(node.kill().unwrap().killed());
 }

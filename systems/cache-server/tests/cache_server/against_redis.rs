@@ -230,8 +230,10 @@ pub(crate) struct Server {
 pub(crate) fn start(program: &str, directory: &Path, more: &[&str]) -> Option<Server> {
     let port = Port::reserve().unwrap();
     let flags = ["--port", &port.address().port().to_string()];
-    let launch =
-        Launch { folder: Some(directory.to_owned()), ..launch(program, &[&flags, more].concat(), directory) };
+    let launch = Launch {
+        directory: Some(directory.to_owned()),
+        ..launch(program, &[&flags, more].concat(), directory)
+    };
     let process = Supervisor::start().unwrap().spawn(launch).ok()?;
     let stream = until("it listens", || TcpStream::connect(port.address()).ok());
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();

@@ -92,7 +92,7 @@ fn dropping_the_last_copy_is_an_error_while_peers_run_on_the_wrong_port() {
 #[test]
 fn restarted_node_is_not_ready_while_its_peers_cannot_reach_it() {
     let mut cluster = Cluster::start_with(&[]);
-    let socket = UnixDatagram::bind(cluster.nodes[0].folder.path().join(NOTIFY_SOCKET)).unwrap();
+    let socket = UnixDatagram::bind(cluster.nodes[0].directory.path().join(NOTIFY_SOCKET)).unwrap();
     socket.set_nonblocking(true).unwrap();
     let notification = || socket.recv(&mut [0; 16]).ok();
 

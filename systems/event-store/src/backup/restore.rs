@@ -12,14 +12,14 @@ use bytes::Bytes;
 use clap::Args;
 use events::Store;
 use events::access::AuthStore;
-use node::DraftFolder;
+use node::DraftDirectory;
 use node::members::Members;
 use node::place;
 use raft::{StateMachine as _, Wall};
 use replica::Salvaged;
 use sha2::{Digest as _, Sha256};
 use wal::attachment::file_name;
-use wal::{FolderDisk, Identity};
+use wal::{DirectoryDisk, Identity};
 
 use super::{at, check_file, event_at, state};
 use crate::client::Failure;
@@ -69,7 +69,7 @@ impl Restore {
 
         // Copy the event files into a temporary directory. Verify the copies, not the originals, because the
         // node will read the copies.
-        let draft = DraftFolder::of(&target).map_err(at(&target))?;
+        let draft = DraftDirectory::of(&target).map_err(at(&target))?;
         for number in 1..=store.files() as u64 {
             self.copy_file(number, draft.path())?;
             check_file(&store, draft.path(), number)
@@ -83,7 +83,7 @@ impl Restore {
         identity.cluster = identity.recovered(fingerprint(&store, &identity.members));
         let mut salvaged = Salvaged::from_state(AuthStore::from(store));
         salvaged.stamp = stamp;
-        let disk = FolderDisk::open(draft.path(), |_, _| {}).map_err(at(&target))?;
+        let disk = DirectoryDisk::open(draft.path(), |_, _| {}).map_err(at(&target))?;
         salvaged.plant(&identity, place::first_membership(&members), disk).map_err(at(&target))?;
         draft.finish().map_err(at(&target))?;
         Ok(format!(

@@ -28,8 +28,8 @@ const FILE_DRAFT: &str = "events.part";
 pub(crate) struct Backup {
     /// Backup directory, which is created if missing. If it contains an older backup of the same store, only
     /// new data is copied
-    #[arg(value_name = "DIR")]
-    folder: PathBuf,
+    #[arg(id = "folder", value_name = "DIR")]
+    directory: PathBuf,
     #[command(flatten)]
     node: Node,
 }
@@ -42,23 +42,23 @@ impl Backup {
         let result = self.update(&mut client).await;
         for draft in [state::DRAFT, FILE_DRAFT] {
             // Remove the temporary files. They exist only after a failure, so ignore errors.
-            let _ = fs::remove_file(self.folder.join(draft));
+            let _ = fs::remove_file(self.directory.join(draft));
         }
         result
     }
 
     /// Creates the backup directory, and locks it against concurrent backups and scavenges.
     fn lock(&self) -> Result<File, Failure> {
-        let folder = &self.folder;
-        if folder.join(Identity::FILE).exists() {
-            return Err(Failure::usage(format!("{}: this is a node's data directory", folder.display())));
+        let directory = &self.directory;
+        if directory.join(Identity::FILE).exists() {
+            return Err(Failure::usage(format!("{}: this is a node's data directory", directory.display())));
         }
-        fs::create_dir_all(folder).map_err(at(folder))?;
-        let lock = File::open(folder).map_err(at(folder))?;
+        fs::create_dir_all(directory).map_err(at(directory))?;
+        let lock = File::open(directory).map_err(at(directory))?;
         let in_use = |_| {
             Failure::usage(format!(
                 "{}: another backup or a scavenge is using this directory",
-                folder.display()
+                directory.display()
             ))
         };
         lock.try_lock().map_err(in_use)?;
@@ -66,9 +66,9 @@ impl Backup {
     }
 
     async fn update(&self, client: &mut BackupClient<Channel>) -> Result<String, Failure> {
-        let folder = &self.folder;
-        let path = folder.join(state::FILE);
-        let draft = folder.join(state::DRAFT);
+        let directory = &self.directory;
+        let path = directory.join(state::FILE);
+        let draft = directory.join(state::DRAFT);
         let older = path.exists().then(|| state::read(&path)).transpose().map_err(|mut failure| {
             failure.why += "; delete this file, or use another directory";
             failure
@@ -88,28 +88,28 @@ impl Backup {
         }
         let mut copied = 0;
         for number in 1..=store.files() as u64 {
-            if check_file(&store, folder, number).is_err() {
+            if check_file(&store, directory, number).is_err() {
                 self.copy_file(client, &store, number).await?;
                 copied += 1;
             }
         }
         if let Some(older) = &older {
             let last = older.position();
-            self.require_same_store(event_at(older, folder, last)? == event_at(&store, folder, last)?)?;
+            self.require_same_store(event_at(older, directory, last)? == event_at(&store, directory, last)?)?;
         }
 
         // Sync the directory before the rename, so that `state` never refers to event files that a crash
         // could lose.
-        sync(folder)?;
+        sync(directory)?;
         fs::rename(&draft, &path).map_err(at(&path))?;
-        sync(folder)?;
-        sync(&folder.join(".."))?;
+        sync(directory)?;
+        sync(&directory.join(".."))?;
         let position = store.position();
         let files = store.files();
         Ok(format!(
             "{}: complete up to position {position}; saved the state and recent events\n\
              files of older events: {copied} copied, {files} in total",
-            folder.display()
+            directory.display()
         ))
     }
 
@@ -117,9 +117,9 @@ impl Backup {
         if is_same {
             return Ok(());
         }
-        let folder = self.folder.display();
+        let directory = self.directory.display();
         Err(Failure::usage(format!(
-            "{folder}: the backup in this directory has events that this store does not have; use another \
+            "{directory}: the backup in this directory has events that this store does not have; use another \
              directory"
         )))
     }
@@ -130,13 +130,13 @@ impl Backup {
         store: &Store,
         number: u64,
     ) -> Result<(), Failure> {
-        let draft = self.folder.join(FILE_DRAFT);
-        let path = self.folder.join(file_name(number));
+        let draft = self.directory.join(FILE_DRAFT);
+        let path = self.directory.join(file_name(number));
         let mut file = File::create(&draft).map_err(at(&draft))?;
         receive(client.file(FileRequest { number }).await, &draft, |piece| file.write_all(piece)).await?;
         file.sync_all().map_err(at(&draft))?;
         fs::rename(&draft, &path).map_err(at(&path))?;
-        check_file(store, &self.folder, number).map_err(|fault| {
+        check_file(store, &self.directory, number).map_err(|fault| {
             Failure::damaged(format!(
                 "the node sent a damaged file ({}); back up a different node",
                 fault.why
@@ -162,6 +162,6 @@ async fn receive(
     }
 }
 
-fn sync(folder: &Path) -> Result<(), Failure> {
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(at(folder))
+fn sync(directory: &Path) -> Result<(), Failure> {
+    File::open(directory).and_then(|directory| directory.sync_all()).map_err(at(directory))
 }

@@ -38,9 +38,9 @@ fn progress() -> impl FnMut(u64) {
 
 impl Verify {
     pub(super) async fn run(self, codes: &Codes) -> Result<String, Failure> {
-        if let Some(folder) = self.data_dir {
+        if let Some(directory) = self.data_dir {
             let mut show = progress();
-            let checked = verify::check_folder(&folder, codes, |position| {
+            let checked = verify::check_directory(&directory, codes, |position| {
                 show(position);
                 true
             });

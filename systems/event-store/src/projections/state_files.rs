@@ -63,25 +63,25 @@ impl StateFiles {
         StateFiles(data.join("projections"))
     }
 
-    fn folder(&self, (name, version): &Id) -> PathBuf {
+    fn directory(&self, (name, version): &Id) -> PathBuf {
         self.0.join(name).join(version.to_string())
     }
 
     pub(super) fn path(&self, id: &Id, position: u64) -> PathBuf {
-        self.folder(id).join(format!("{position:020}{SUFFIX}"))
+        self.directory(id).join(format!("{position:020}{SUFFIX}"))
     }
 
     fn write_to(&self, id: &Id, path: &Path, content: Content<'_>) -> io::Result<()> {
-        let folder = self.folder(id);
+        let directory = self.directory(id);
         let draft = path.with_extension("part");
         let write = || {
-            fs::create_dir_all(&folder)?;
+            fs::create_dir_all(&directory)?;
             let mut file = BufWriter::new(Synced { file: File::create(&draft)?, unsynced: 0 });
             content(&mut file)?;
             file.flush()?;
             file.get_ref().file.sync_all()?;
             fs::rename(&draft, path)?;
-            File::open(&folder)?.sync_all()
+            File::open(&directory)?.sync_all()
         };
         write().inspect_err(|_| {
             // Ignore a failure to remove the temporary file. Writing the same state file again overwrites it.
@@ -94,7 +94,7 @@ impl Storage for StateFiles {
     type File = Parts;
 
     fn positions(&self, id: &Id) -> Vec<u64> {
-        let entries = fs::read_dir(self.folder(id)).into_iter().flatten().flatten();
+        let entries = fs::read_dir(self.directory(id)).into_iter().flatten().flatten();
         let position = |entry: fs::DirEntry| entry.file_name().to_str()?.strip_suffix(SUFFIX)?.parse().ok();
         entries.filter_map(position).collect()
     }
@@ -116,11 +116,11 @@ impl Storage for StateFiles {
     fn last_rebuild(&self, id: &Id) -> Option<u64> {
         // Treat a missing or incomplete marker file as no rebuild. This is safe, because the rebuild then
         // runs again.
-        fs::read_to_string(self.folder(id).join(REBUILT)).ok()?.strip_suffix('\n')?.parse().ok()
+        fs::read_to_string(self.directory(id).join(REBUILT)).ok()?.strip_suffix('\n')?.parse().ok()
     }
 
     fn finish_rebuild(&self, id: &Id, request: u64, staged: &BTreeSet<u64>) -> io::Result<()> {
-        let directory = self.folder(id);
+        let directory = self.directory(id);
         fs::create_dir_all(&directory)?;
         for position in self.positions(id) {
             if !staged.contains(&position) {

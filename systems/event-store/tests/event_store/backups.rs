@@ -44,36 +44,36 @@ pub(super) fn back_up(server: &Running, backup: &Path) -> Output {
     server.run(&format!("backup {}", backup.display()), "")
 }
 
-pub(super) fn restore(backup: &Path, folder: &TempDir) -> Output {
-    restore_with(backup, folder, &[])
+pub(super) fn restore(backup: &Path, directory: &TempDir) -> Output {
+    restore_with(backup, directory, &[])
 }
 
-fn restore_with(backup: &Path, folder: &TempDir, flags: &[&str]) -> Output {
+fn restore_with(backup: &Path, directory: &TempDir, flags: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_event-store"));
     command.arg("restore").arg(backup).args(flags);
-    command.arg("--data-dir").arg(folder.path().join("data")).output().unwrap()
+    command.arg("--data-dir").arg(directory.path().join("data")).output().unwrap()
 }
 
 /// Restores a node with `restore_flags` and `flags`, and starts it with `flags`.
 pub(super) fn start_restored(backup: &Path, restore_flags: &[&str], flags: &[&str]) -> Running {
-    let folder = tempfile::tempdir().unwrap();
-    let output = restore_with(backup, &folder, &[restore_flags, flags].concat());
+    let directory = tempfile::tempdir().unwrap();
+    let output = restore_with(backup, &directory, &[restore_flags, flags].concat());
     assert!(output.status.success(), "{output:?}");
-    Running::start_in(folder, flags)
+    Running::start_in(directory, flags)
 }
 
 /// Restores a node, and returns the name of its new cluster.
 fn restored_cluster(backup: &Path, flags: &[&str]) -> String {
-    let folder = tempfile::tempdir().unwrap();
-    let output = restore_with(backup, &folder, flags);
+    let directory = tempfile::tempdir().unwrap();
+    let output = restore_with(backup, &directory, flags);
     assert!(output.status.success(), "{output:?}");
-    wal::Identity::in_folder(&folder.path().join("data")).unwrap().unwrap().cluster
+    wal::Identity::in_directory(&directory.path().join("data")).unwrap().unwrap().cluster
 }
 
 #[tokio::test]
 async fn restored_store_has_the_events_and_projections() {
     let server = store_with_files().await;
-    let backup = server.folder.path().join("backup");
+    let backup = server.directory.path().join("backup");
     assert!(back_up(&server, &backup).status.success());
     let first_file = || std::fs::metadata(backup.join("000000000001.events")).unwrap().modified().unwrap();
     let copied_at = first_file();
@@ -82,10 +82,10 @@ async fn restored_store_has_the_events_and_projections() {
     assert!(report.contains("complete up to position 81;"), "{report}");
     assert_eq!(first_file(), copied_at, "only new files are copied");
 
-    let folder = tempfile::tempdir().unwrap();
-    assert!(restore(&backup, &folder).status.success());
-    assert_eq!(restore(&backup, &folder).status.code(), Some(254), "the directory is in use");
-    let restored = Running::start_in(folder, NO_FLAGS);
+    let directory = tempfile::tempdir().unwrap();
+    assert!(restore(&backup, &directory).status.success());
+    assert_eq!(restore(&backup, &directory).status.code(), Some(254), "the directory is in use");
+    let restored = Running::start_in(directory, NO_FLAGS);
     restored.client().await;
     for question in ["read $all --to 81", "query counts"] {
         assert_eq!(restored.answer(question), server.answer(question));
@@ -99,7 +99,7 @@ async fn each_restore_leaves_a_gap_unless_it_is_told_not_to() {
     for (flags, position) in
         [(&[][..], 1_000_000_043), (&[], 2_000_000_045), (&["--bump-position", "0"], 2_000_000_046)]
     {
-        let backup = server.folder.path().join("backup");
+        let backup = server.directory.path().join("backup");
         assert!(back_up(&server, &backup).status.success());
         server = start_restored(&backup, flags, &[]);
         server.client().await;
@@ -113,7 +113,7 @@ async fn each_restore_leaves_a_gap_unless_it_is_told_not_to() {
 #[tokio::test]
 async fn damaged_or_partial_backup_is_rejected() {
     let server = store_with_files().await;
-    let backup = server.folder.path().join("backup");
+    let backup = server.directory.path().join("backup");
     assert!(back_up(&server, &backup).status.success());
     for name in ["state", "000000000001.events"] {
         let path = backup.join(name);
@@ -125,10 +125,10 @@ async fn damaged_or_partial_backup_is_rejected() {
                 Some(bytes) => std::fs::write(&path, bytes).unwrap(),
                 None => std::fs::remove_file(&path).unwrap(),
             }
-            let folder = tempfile::tempdir().unwrap();
-            let output = restore(&backup, &folder);
+            let directory = tempfile::tempdir().unwrap();
+            let output = restore(&backup, &directory);
             assert_eq!(output.status.code(), Some(3), "{name}: {output:?}");
-            assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "nothing is left");
+            assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "nothing is left");
         }
         std::fs::write(&path, good).unwrap();
     }
@@ -137,7 +137,7 @@ async fn damaged_or_partial_backup_is_rejected() {
 #[tokio::test]
 async fn backup_of_another_store_is_not_overwritten() {
     let (server, other) = (store_with_files().await, store_with_files().await);
-    let backup = server.folder.path().join("backup");
+    let backup = server.directory.path().join("backup");
     assert!(back_up(&server, &backup).status.success());
     assert_eq!(back_up(&other, &backup).status.code(), Some(254));
     assert!(restore(&backup, &tempfile::tempdir().unwrap()).status.success());
@@ -147,7 +147,7 @@ async fn backup_of_another_store_is_not_overwritten() {
 async fn member_that_is_restored_again_does_not_start() {
     let old = Running::start();
     old.client().await;
-    let backup = old.folder.path().join("backup");
+    let backup = old.directory.path().join("backup");
     assert!(back_up(&old, &backup).status.success());
 
     let peers = [(); 2].map(|()| Port::reserve().unwrap());
@@ -173,7 +173,7 @@ async fn member_that_is_restored_again_does_not_start() {
 async fn nodes_restored_to_different_states_reject_each_other() {
     let old = Running::start();
     append(&mut old.client().await, "a", vec![event(1, "1")]).await.unwrap();
-    let [without_group, with_group] = ["monday", "tuesday"].map(|name| old.folder.path().join(name));
+    let [without_group, with_group] = ["monday", "tuesday"].map(|name| old.directory.path().join(name));
     assert!(back_up(&old, &without_group).status.success());
     create_group(&old, "a").await;
     assert!(back_up(&old, &with_group).status.success());
@@ -195,7 +195,7 @@ async fn nodes_restored_to_different_states_reject_each_other() {
 #[tokio::test]
 async fn restored_cluster_name_depends_on_shared_options_only() {
     let old = store_with_files().await;
-    let backup = old.folder.path().join("backup");
+    let backup = old.directory.path().join("backup");
     assert!(back_up(&old, &backup).status.success());
     let cluster = |flags: &str| restored_cluster(&backup, &flags.split(' ').collect::<Vec<_>>());
 
@@ -215,7 +215,7 @@ fn subscription(mut request: ReadReq) -> ReadReq {
 #[tokio::test]
 async fn subscriber_past_the_backup_misses_no_events_after_a_bump() {
     let old = store_with_files().await;
-    let backup = old.folder.path().join("backup");
+    let backup = old.directory.path().join("backup");
     assert!(back_up(&old, &backup).status.success());
     let mut restored = start_restored(&backup, &["--bump-position", "1000"], &[]);
     let mut client = restored.client().await;

@@ -66,7 +66,7 @@ async fn old_store_keeps_its_link_revisions_and_links_new_deletions() {
 
     server.kill_and_restart(NO_FLAGS);
     assert_eq!(category(&server).await, expected, "after a restart");
-    let backup = server.folder.path().join("backup");
+    let backup = server.directory.path().join("backup");
     assert!(back_up(&server, &backup).status.success());
     assert_eq!(category(&start_restored(&backup, &[], &[])).await, expected, "after a restore");
 }

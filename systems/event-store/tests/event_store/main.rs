@@ -190,15 +190,15 @@ async fn index_is_read_as_a_filter_on_all_events() {
 async fn other_users_cannot_read_the_data() {
     let server = Running::start();
     append(&mut server.client().await, "a", vec![event(1, "1")]).await.unwrap();
-    let mut folders = vec![server.folder.path().join("data")];
-    while let Some(folder) = folders.pop() {
-        for path in [folder.clone()]
+    let mut directories = vec![server.directory.path().join("data")];
+    while let Some(directory) = directories.pop() {
+        for path in [directory.clone()]
             .into_iter()
-            .chain(std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()))
+            .chain(std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()))
         {
             let mode = std::fs::metadata(&path).unwrap().permissions().mode();
             assert_eq!(mode & 0o77, 0, "{}: {mode:o}", path.display());
-            folders.extend(Some(path).filter(|path| path.is_dir() && *path != folder));
+            directories.extend(Some(path).filter(|path| path.is_dir() && *path != directory));
         }
     }
 }

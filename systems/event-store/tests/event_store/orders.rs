@@ -19,9 +19,9 @@ fn commands_are_decided_by_the_events_so_far() {
 }
 
 async fn place_pay_and_ship() {
-    let (port, folder) = (Port::reserve().unwrap(), tempfile::tempdir().unwrap());
+    let (port, directory) = (Port::reserve().unwrap(), tempfile::tempdir().unwrap());
     let number = port.address().port().to_string();
-    let data = folder.path().join("data").display().to_string();
+    let data = directory.path().join("data").display().to_string();
     let flags = ["orders", "--port", &number, "--data-dir", &data].map(Into::into);
     // The server thread is never joined. It ends with the test's process.
     std::thread::spawn(move || example::serve(flags.into()));

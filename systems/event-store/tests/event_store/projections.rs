@@ -300,7 +300,7 @@ async fn unreadable_events_stop_only_the_projections_that_need_them() {
     server.answer("query totals --key a01");
     // Corrupt the second event file. The first must stay readable, because it contains the projection's
     // definition.
-    let file = server.folder.path().join("data/000000000002.events");
+    let file = server.directory.path().join("data/000000000002.events");
     eventually("an event file is written", || async { file.metadata().ok() }).await;
     let mut damaged = std::fs::read(&file).unwrap();
     damaged[300] ^= 1;
@@ -321,9 +321,9 @@ async fn stuck_disk_delays_only_projections() {
     let mut client = server.client().await;
     server.create(TOTALS);
     // Opening a FIFO for writing blocks until there is a reader, which simulates a hung disk.
-    let folder = server.folder.path().join("data/projections/totals/1");
-    std::fs::create_dir_all(&folder).unwrap();
-    let draft = folder.join(format!("{:020}.part", 1 << 17));
+    let directory = server.directory.path().join("data/projections/totals/1");
+    std::fs::create_dir_all(&directory).unwrap();
+    let draft = directory.join(format!("{:020}.part", 1 << 17));
     assert!(Command::new("mkfifo").arg(&draft).status().unwrap().success());
     for first in (0..132_000).step_by(4_000) {
         append(&mut client, "a", (first..first + 4_000).map(amount).collect()).await.unwrap();
@@ -351,7 +351,7 @@ async fn state_files_save_time_and_change_no_answer() {
     let total = server.answer("query totals --key a07");
     let digest = server.answer("projection list --digest");
     // Keep an intact copy of the state file. Its path is `projections/NAME/VERSION/POSITION.state`.
-    let file = server.folder.path().join(format!("data/projections/totals/1/{:020}.state", 1 << 17));
+    let file = server.directory.path().join(format!("data/projections/totals/1/{:020}.state", 1 << 17));
     let sound = std::fs::read(&file).unwrap();
     let past = |server: &Running, position: u64, folded: &str| {
         let output = server.run(&format!("query totals --key a07 --as-of {position}"), "");
@@ -381,7 +381,7 @@ async fn state_files_save_time_and_change_no_answer() {
     assert!(verified.contains("totals, version 1: 2 stored and live states match the events"), "{verified}");
     server.process.kill().unwrap();
     let verify = || {
-        let data = server.folder.path().join("data");
+        let data = server.directory.path().join("data");
         let program = env!("CARGO_BIN_EXE_event-store");
         Command::new(program).args(["verify", "--data-dir"]).arg(data).output().unwrap()
     };

@@ -24,20 +24,20 @@ impl Files for &MemoryFiles {
 }
 
 /// Writes all of the store's pending event files.
-fn store_files(store: &mut Store, folder: &mut MemoryFiles) {
+fn store_files(store: &mut Store, directory: &mut MemoryFiles) {
     while let Some(pieces) = store.unstored() {
         let pieces: Vec<Bytes> = pieces.collect();
         let content = Bytes::from(pieces.concat());
         let hash = Sha256::digest(&content).into();
         store.stored(Attachment { length: content.len() as u64, hash });
-        folder.0.push(content);
+        directory.0.push(content);
     }
 }
 
 /// Runs a read to completion, and returns the events of all its pages.
 fn read(
     view: &View,
-    folder: &MemoryFiles,
+    directory: &MemoryFiles,
     source: Source,
     begin: Begin,
     is_back: bool,
@@ -46,7 +46,7 @@ fn read(
     let Ok(mut cursor) = Cursor::read(view, source, begin, is_back, most, None) else {
         return Vec::new();
     };
-    let (mut events, archive) = (Vec::new(), Archive::new(folder));
+    let (mut events, archive) = (Vec::new(), Archive::new(directory));
     loop {
         let page = cursor.page(view, &archive, Wall(0)).unwrap();
         events.extend(page.events);
@@ -58,7 +58,7 @@ fn read(
 
 /// Checks reads of `$all` and of each stream against the expected events `all`, from several starting points
 /// and in both directions.
-fn compare(view: &View, folder: &MemoryFiles, all: &[Event]) {
+fn compare(view: &View, directory: &MemoryFiles, all: &[Event]) {
     let mut sources = vec![(Source::All, all.to_vec())];
     for stream in STREAMS {
         let own = all.iter().filter(|event| event.stream == stream).cloned().collect();
@@ -71,15 +71,17 @@ fn compare(view: &View, folder: &MemoryFiles, all: &[Event]) {
             for most in [1, 3, u64::MAX] {
                 let kept = usize::try_from(most).unwrap_or(usize::MAX);
                 let later = all.iter().filter(|event| place(event) >= at).take(kept);
-                assert!(read(view, folder, source.clone(), Begin::At(at), false, most).iter().eq(later));
+                assert!(read(view, directory, source.clone(), Begin::At(at), false, most).iter().eq(later));
                 let earlier = all.iter().rev().filter(|event| place(event) <= at).take(kept);
-                assert!(read(view, folder, source.clone(), Begin::At(at), true, most).iter().eq(earlier));
+                assert!(read(view, directory, source.clone(), Begin::At(at), true, most).iter().eq(earlier));
             }
         }
-        assert_eq!(read(view, folder, source.clone(), Begin::Start, false, u64::MAX), all);
-        assert!(read(view, folder, source.clone(), Begin::End, true, u64::MAX).iter().eq(all.iter().rev()));
-        assert!(read(view, folder, source.clone(), Begin::End, false, 9).is_empty());
-        assert!(read(view, folder, source, Begin::Start, true, 9).is_empty());
+        assert_eq!(read(view, directory, source.clone(), Begin::Start, false, u64::MAX), all);
+        assert!(
+            read(view, directory, source.clone(), Begin::End, true, u64::MAX).iter().eq(all.iter().rev())
+        );
+        assert!(read(view, directory, source.clone(), Begin::End, false, 9).is_empty());
+        assert!(read(view, directory, source, Begin::Start, true, 9).is_empty());
     }
 }
 
@@ -100,7 +102,7 @@ proptest! {
         most in 1..30_u64,
     ) {
         let mut store = Store::with(Limits { bytes: 100_000, events: most });
-        let (mut folder, mut all) = (MemoryFiles::default(), Vec::<Event>::new());
+        let (mut directory, mut all) = (MemoryFiles::default(), Vec::<Event>::new());
         for (index, (first, second, count, size, restarts)) in (1_u64..).zip(appends) {
             let write = |stream: usize, begin: u64| Write {
                 stream: STREAMS[stream].into(),
@@ -115,7 +117,7 @@ proptest! {
             let command = Command::Append(Append { writes: writes.clone(), checks: Vec::new() });
             let reply = store.apply(&entry, &command.encode(None));
             prop_assert!(matches!(reply, Reply::Done { .. }), "{:?}", reply);
-            compare(&old, &folder, &all);
+            compare(&old, &directory, &all);
             for Write { stream, events, .. } in writes {
                 for sent in events {
                     let revision = all.iter().filter(|event| event.stream == stream).count() as u64;
@@ -125,7 +127,7 @@ proptest! {
             }
             all.last_mut().unwrap().is_last = true;
             if size % 3 > 0 {
-                store_files(&mut store, &mut folder);
+                store_files(&mut store, &mut directory);
             }
             if restarts {
                 let mut other = Store::new();
@@ -134,7 +136,7 @@ proptest! {
                 store = other;
             }
         }
-        compare(&store.view(), &folder, &all);
+        compare(&store.view(), &directory, &all);
     }
 }
 

@@ -67,7 +67,7 @@ impl Introduction {
             boot,
             peer_urls: config.about.peer_urls.clone(),
             security: security.clone(),
-            claims: Arc::new(Claims::open(&config.folder)),
+            claims: Arc::new(Claims::open(&config.directory)),
         }
     }
 }

@@ -29,7 +29,7 @@ const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// A test cluster whose data directories and addresses survive node restarts.
 struct Cluster {
-    folder: TempDir,
+    directory: TempDir,
     addresses: BTreeMap<NodeId, std::net::SocketAddr>,
     /// Reserved for as long as the cluster exists, so that no other process gets a port while no node listens
     /// on it.
@@ -43,9 +43,9 @@ impl Cluster {
     fn new() -> Cluster {
         let ports: Vec<Port> = MEMBERS.iter().map(|_| Port::reserve().unwrap()).collect();
         let addresses = MEMBERS.into_iter().zip(ports.iter().map(Port::address)).collect();
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let (nodes, dial) = (BTreeMap::new(), BTreeMap::new());
-        Cluster { folder, addresses, _ports: ports, nodes, dial, boots: 0 }
+        Cluster { directory, addresses, _ports: ports, nodes, dial, boots: 0 }
     }
 
     async fn started() -> Cluster {
@@ -64,7 +64,7 @@ impl Cluster {
         replica.log.segment_size = 1 << 20;
         let url = |peer: &NodeId| format!("http://{}", self.addresses[peer]);
         let peers = self.addresses.keys().map(|peer| (*peer, url(peer))).collect();
-        let mut config = Config::new(replica, self.folder.path().join(id.to_string()), peers);
+        let mut config = Config::new(replica, self.directory.path().join(id.to_string()), peers);
         let detours = self.dial.get(&id).into_iter().flatten();
         config.detours = detours.map(|(peer, uri)| (url(peer), uri.clone())).collect();
         config
@@ -309,7 +309,7 @@ async fn locked_or_foreign_data_directory_is_rejected() {
     assert!(twice.to_string().contains("in use"), "{twice}");
     assert_eq!(cluster.stop(NodeId(1)).await, End::Stopped);
     let mut config = cluster.config(NodeId(2), "test");
-    config.folder = cluster.folder.path().join("n1");
+    config.directory = cluster.directory.path().join("n1");
     let error = node::start(config, &Security::default(), listeners(), Journal::default(), Hooks::default())
         .await
         .err()

@@ -82,7 +82,7 @@ impl StateMachine for Register {
 }
 
 struct Cluster {
-    folder: TempDir,
+    directory: TempDir,
     ports: BTreeMap<NodeId, Port>,
     nodes: BTreeMap<NodeId, Handle<Register>>,
 }
@@ -90,7 +90,7 @@ struct Cluster {
 impl Cluster {
     async fn of(versions: [Version; 3]) -> Cluster {
         let ports = MEMBERS.into_iter().map(|id| (id, Port::reserve().unwrap())).collect();
-        let mut cluster = Cluster { folder: tempfile::tempdir().unwrap(), ports, nodes: BTreeMap::new() };
+        let mut cluster = Cluster { directory: tempfile::tempdir().unwrap(), ports, nodes: BTreeMap::new() };
         for (id, version) in MEMBERS.into_iter().zip(versions) {
             cluster.restart(id, version).await;
         }
@@ -110,7 +110,7 @@ impl Cluster {
             replica.election.1 = Duration::from_hours(100_000);
         }
         let urls = self.ports.iter().map(|(id, port)| (*id, format!("http://{}", port.address()))).collect();
-        let config = Config::new(replica, self.folder.path().join(id.to_string()), urls);
+        let config = Config::new(replica, self.directory.path().join(id.to_string()), urls);
         let listeners =
             Listeners { peers: TcpListener::bind(self.ports[&id].address()).unwrap(), admin: None };
         self.nodes.insert(

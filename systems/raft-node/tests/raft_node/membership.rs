@@ -57,7 +57,7 @@ async fn has_started(through: &Node, id: u64) {
 async fn startup_error_without_data(node: &mut Node, state: &str) -> String {
     const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
     let (data, stderr) = (node.data(), node.data().with_extension("refusal"));
-    let has_started = || wal::Identity::in_folder(&data).is_ok_and(|identity| identity.is_some());
+    let has_started = || wal::Identity::in_directory(&data).is_ok_and(|identity| identity.is_some());
     node.add_flag("--initial-cluster-state", state);
     for _ in 0..10 {
         if data.exists() {

@@ -367,7 +367,7 @@ async fn saved_file_is_recovered_into_a_new_cluster() {
     let again = [flags[0], ("--data-dir", &format!("{new}-again"))];
     assert_eq!(recover(&again).status.code(), Some(0));
     let cluster_in =
-        |directory: &str| wal::Identity::in_folder(Path::new(directory)).unwrap().unwrap().cluster;
+        |directory: &str| wal::Identity::in_directory(Path::new(directory)).unwrap().unwrap().cluster;
     assert_ne!(cluster_in(&new), cluster_in(&format!("{new}-again")), "two recoveries, two clusters");
     assert!(usage_error(&recover(&flags)).contains("already exists"), "not twice");
     alone.start();
@@ -396,7 +396,7 @@ async fn invalid_source_of_recovery_is_named() {
     // Create the data directory of a node that joined a cluster but never received an entry.
     let joined =
         wal::Identity { cluster: "c".into(), name: "n4".into(), node: raft::NodeId(4), members: Vec::new() };
-    let disk = wal::FolderDisk::open(path("unheard"), |_, _| {}).unwrap();
+    let disk = wal::DirectoryDisk::open(path("unheard"), |_, _| {}).unwrap();
     drop(wal::Wal::open(disk, &joined, wal::Options::default()).unwrap());
     assert!(rejected("unheard").contains("nothing to recover"));
     assert!(rejected("blank").contains("no node data"));

@@ -1,4 +1,4 @@
-//! Tests fault injection on `FolderDisk` and `LossyDisk`.
+//! Tests fault injection on `DirectoryDisk` and `LossyDisk`.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::io::{self, ErrorKind};
@@ -9,25 +9,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use hooks::disk::{Control, Counts, DiskFaults};
 use tempfile::TempDir;
-use wal::{Completion, Disk, FolderDisk, Hardware, LossyDisk, Ticket, Wal};
+use wal::{Completion, DirectoryDisk, Disk, Hardware, LossyDisk, Ticket, Wal};
 
 use crate::common::{group, identity, options};
 
 type Reports = Receiver<(Ticket, io::Result<()>)>;
 
-/// A fixture that opens a `FolderDisk` or `LossyDisk` in a temporary directory, and injects faults into it.
+/// A fixture that opens a `DirectoryDisk` or `LossyDisk` in a temporary directory, and injects faults into
+/// it.
 struct Machine {
-    folder: TempDir,
+    directory: TempDir,
     is_lossy: bool,
 }
 
 impl Machine {
     fn both() -> [Machine; 2] {
-        [false, true].map(|is_lossy| Machine { folder: tempfile::tempdir().unwrap(), is_lossy })
+        [false, true].map(|is_lossy| Machine { directory: tempfile::tempdir().unwrap(), is_lossy })
     }
 
     fn faults(&self) -> PathBuf {
-        self.folder.path().join("faults")
+        self.directory.path().join("faults")
     }
 
     fn control(&self) -> Control {
@@ -36,14 +37,14 @@ impl Machine {
 
     /// Opens the disk, as a newly started process would.
     fn disk(&self) -> (Box<dyn Disk>, Reports) {
-        let data = self.folder.path().join("data");
+        let data = self.directory.path().join("data");
         let hardware = Hardware::new(Duration::ZERO, Some(&self.faults())).unwrap();
         let (report, reports) = channel();
         let report = move |ticket, result| drop(report.send((ticket, result)));
         let disk: Box<dyn Disk> = if self.is_lossy {
             Box::new(LossyDisk::open(data, hardware, report).unwrap())
         } else {
-            Box::new(FolderDisk::open_on(data, hardware, report).unwrap())
+            Box::new(DirectoryDisk::open_on(data, hardware, report).unwrap())
         };
         (disk, reports)
     }
@@ -158,8 +159,8 @@ fn slow_disk_delays_each_sync() {
 
 #[test]
 fn error_names_unusable_faults_directory() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("file");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("file");
     std::fs::write(&file, b"not a directory").unwrap();
     let error = Hardware::new(Duration::ZERO, Some(&file)).unwrap_err();
     assert!(error.to_string().contains(file.to_str().unwrap()), "{error}");

@@ -9,10 +9,10 @@ use crate::common::{group, identity, names, options};
 use bytes::Bytes;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use wal::{Completion, Disk, FolderDisk, Hardware, LossyDisk, MemoryDisk, Ticket, Wal};
+use wal::{Completion, DirectoryDisk, Disk, Hardware, LossyDisk, MemoryDisk, Ticket, Wal};
 
-fn open(folder: &Path) -> LossyDisk {
-    LossyDisk::open(folder, Hardware::default(), |_, _| {}).unwrap()
+fn open(directory: &Path) -> LossyDisk {
+    LossyDisk::open(directory, Hardware::default(), |_, _| {}).unwrap()
 }
 
 fn write(disk: &mut impl Disk, name: &str, text: &'static [u8]) -> Ticket {
@@ -40,8 +40,8 @@ fn contents(disk: &mut impl Disk) -> BTreeMap<String, Vec<u8>> {
 
 #[test]
 fn only_unsynced_changes_are_lost() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let mut disk = open(directory.path());
     write(&mut disk, "log", b"synced");
     sync(&mut disk, "log");
     disk.sync_dir();
@@ -50,18 +50,18 @@ fn only_unsynced_changes_are_lost() {
     assert_eq!(contents(&mut disk)["log"], b"unsynd", "the process itself sees unsynced changes");
     assert_eq!(disk.unsynced().load(Ordering::Relaxed), 5);
     drop(disk);
-    assert_eq!(LossyDisk::unsynced_in(folder.path()), Some(5), "the file has the number of lost bytes");
-    let mut disk = open(folder.path());
+    assert_eq!(LossyDisk::unsynced_in(directory.path()), Some(5), "the file has the number of lost bytes");
+    let mut disk = open(directory.path());
     assert_eq!(contents(&mut disk)["log"], b"synced");
     assert_eq!(disk.lost_before(), 5);
     drop(disk);
-    assert_eq!(open(folder.path()).lost_before(), 0, "a loss is reported once");
+    assert_eq!(open(directory.path()).lost_before(), 0, "a loss is reported once");
 }
 
 #[test]
 fn unsynced_names_are_lost_with_synced_files() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let mut disk = open(directory.path());
     write(&mut disk, "old", b"old");
     sync(&mut disk, "old");
     let certain = disk.sync_dir();
@@ -72,20 +72,20 @@ fn unsynced_names_are_lost_with_synced_files() {
     disk.wait(last).unwrap();
     assert_eq!(contents(&mut disk).into_keys().collect::<Vec<_>>(), ["fresh", "new"]);
     drop(disk);
-    let mut disk = open(folder.path());
+    let mut disk = open(directory.path());
     assert_eq!(contents(&mut disk), BTreeMap::from([("old".to_owned(), b"old".to_vec())]));
     drop(disk);
-    let left = std::fs::read_dir(folder.path()).unwrap().count();
+    let left = std::fs::read_dir(directory.path()).unwrap().count();
     assert_eq!(left, 3, "the file, the lock and the count; unnamed files are removed");
 }
 
 #[test]
 fn real_disk_keeps_unsynced_changes() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = FolderDisk::open(folder.path(), |_, _| {}).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut disk = DirectoryDisk::open(directory.path(), |_, _| {}).unwrap();
     write(&mut disk, "log", b"unsynced");
     drop(disk);
-    let mut disk = open(folder.path());
+    let mut disk = open(directory.path());
     assert_eq!(contents(&mut disk)["log"], b"unsynced");
 }
 
@@ -93,8 +93,8 @@ fn real_disk_keeps_unsynced_changes() {
 /// each step.
 fn random_run(seed: u64, skips_sync: bool) -> Result<(), String> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let folder = tempfile::tempdir().unwrap();
-    let mut lossy = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let mut lossy = open(directory.path());
     let mut memory = MemoryDisk::new();
     for step in 0..80 {
         let name = format!("f{}", rng.random_range(0..3));
@@ -138,7 +138,7 @@ fn random_run(seed: u64, skips_sync: bool) -> Result<(), String> {
             15 => {
                 memory.cut_power(|| false);
                 drop(lossy);
-                lossy = open(folder.path());
+                lossy = open(directory.path());
                 lossy.sync_dir()
             }
             _ => continue,
@@ -171,10 +171,10 @@ fn disk_that_does_not_sync_is_detected() {
 
 #[test]
 fn log_keeps_every_durable_group() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut reported = 0;
     for open_and_append in 1..6 {
-        let (mut wal, recovered) = Wal::open(open(folder.path()), &identity(), options()).unwrap();
+        let (mut wal, recovered) = Wal::open(open(directory.path()), &identity(), options()).unwrap();
         assert_eq!(recovered.entries.len(), reported, "{}", names(&recovered));
         assert_eq!(recovered.cut, None, "in run {open_and_append}");
         for _ in 0..4 {
@@ -192,7 +192,7 @@ fn log_that_never_syncs_is_detected_on_a_lossy_disk_only() {
     let without_sync = wal::Options { bugs: raft::Bugs::of([raft::Bug::SkipSync]), ..options() };
     let (real, lossy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     for found in [0, 2] {
-        let disk = FolderDisk::open(real.path(), |_, _| {}).unwrap();
+        let disk = DirectoryDisk::open(real.path(), |_, _| {}).unwrap();
         assert_eq!(open_and_append(disk, without_sync), found);
     }
     for _ in 0..2 {
@@ -212,8 +212,8 @@ fn open_and_append(disk: impl Disk, options: wal::Options) -> usize {
 
 #[test]
 fn all_changes_fail_after_one_failure() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let mut disk = open(directory.path());
     let fine = write(&mut disk, "log", b"one");
     let failed = disk.remove("no such file");
     assert_eq!(disk.wait(failed).unwrap_err().kind(), std::io::ErrorKind::NotFound);
@@ -225,8 +225,8 @@ fn all_changes_fail_after_one_failure() {
 
 #[test]
 fn locked_directory_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
-    let _first = open(folder.path());
-    let second = LossyDisk::open(folder.path(), Hardware::default(), |_, _| {}).err().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let _first = open(directory.path());
+    let second = LossyDisk::open(directory.path(), Hardware::default(), |_, _| {}).err().unwrap();
     assert!(second.to_string().contains("in use"), "{second}");
 }

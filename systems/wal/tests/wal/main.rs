@@ -3,7 +3,7 @@
 mod attachments;
 mod bugs;
 mod common;
-mod folder;
+mod directory;
 mod hardware;
 mod lossy;
 mod power;

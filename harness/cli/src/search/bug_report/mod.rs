@@ -20,7 +20,7 @@ use std::path::Path;
 
 use report::exit::CliError;
 use report::recheck::SavedFinding;
-use report::{Finding, Folder};
+use report::{Finding, RunDirectory};
 use runner::systems::FROM_ENVIRONMENT;
 use runner::{Password, Plan, RealRun};
 
@@ -55,7 +55,7 @@ pub(super) struct BugReport<'a> {
 }
 
 impl BugReport<'_> {
-    pub(super) fn write(&self, folder: &Folder) -> Result<(), CliError> {
+    pub(super) fn write(&self, directory: &RunDirectory) -> Result<(), CliError> {
         let is_file = runner::systems::is_file(self.plan.source());
         let compose_paths = self.plan.layout.compose_paths();
         let files = is_file
@@ -63,20 +63,20 @@ impl BugReport<'_> {
             .transpose()?;
         let mut files = files.unwrap_or_default();
         let secrets = Secrets::find(self.case, self.password, &files);
-        let redactions = Redactions::new(&secrets, self.local_directories(folder.path(), &files));
+        let redactions = Redactions::new(&secrets, self.local_directories(directory.path(), &files));
 
-        let mut manifest = files.copy_to(folder.path(), &secrets)?;
-        let case = self.portable_case(folder.path(), &secrets, &mut manifest);
-        folder.write(crate::case::FILE, case.to_json_with_own_paths())?;
+        let mut manifest = files.copy_to(directory.path(), &secrets)?;
+        let case = self.portable_case(directory.path(), &secrets, &mut manifest);
+        directory.write(crate::case::FILE, case.to_json_with_own_paths())?;
         if let Some(schedule) = &case.schedule {
-            folder.write(SCHEDULE, schedule)?;
+            directory.write(SCHEDULE, schedule)?;
         }
         for name in [HISTORY, LOG] {
             // Skip a missing file. There is no history or log if the cluster did not start.
             let Ok(source) = File::open(self.run.join(name)) else { continue };
-            let copied = redactions.copy(source, folder.create_file(name)?, name == HISTORY);
+            let copied = redactions.copy(source, directory.create_file(name)?, name == HISTORY);
             copied.map_err(|error| {
-                CliError::internal(format_args!("{}: {error}", folder.file(name).display()))
+                CliError::internal(format_args!("{}: {error}", directory.file(name).display()))
             })?;
         }
         let readme = readme::Readme {
@@ -87,17 +87,17 @@ impl BugReport<'_> {
             secrets: &secrets,
         };
         let readme = readme.render(&redactions);
-        folder.write(FILE, &readme.text)?;
+        directory.write(FILE, &readme.text)?;
         for (name, content) in &readme.attachments {
-            fs::create_dir_all(folder.file(ATTACHMENTS)).map_err(CliError::internal)?;
-            folder.write(name, content)?;
+            fs::create_dir_all(directory.file(ATTACHMENTS)).map_err(CliError::internal)?;
+            directory.write(name, content)?;
         }
 
         // Write `finding.json` last, because `harness clean` assumes that the user created any newer file.
         let mut saved = self.saved.clone();
         saved.name = secrets.redacted(&saved.name);
         saved.set_setup(&manifest)?;
-        saved.write(folder)
+        saved.write(directory)
     }
 
     /// Returns the case without secrets and with relative paths, and records those paths in `manifest`.

@@ -15,7 +15,7 @@ use history::text::count;
 use itertools::Itertools as _;
 use report::Kind;
 use report::words::{quote, truncate};
-use runner::folder::RunSetup;
+use runner::directory::RunSetup;
 
 use super::files::SystemFiles;
 use super::redactions::Redactions;

@@ -57,7 +57,7 @@ fn project_with_report() -> (TempDir, PathBuf) {
     let words = [&system, "--set=user-password=hush9", "--set=max-keys=100000"].map(str::to_owned);
     let case = Case::from_args(&RunArgs::parse(&words).unwrap()).unwrap();
     let plan = resolve(&case).unwrap();
-    let folder = Folder::create(&root.join("known"), "lost").unwrap();
+    let directory = RunDirectory::create(&root.join("known"), "lost").unwrap();
     let report = BugReport {
         case: &case,
         plan: &plan,
@@ -68,8 +68,8 @@ fn project_with_report() -> (TempDir, PathBuf) {
         run: &root.join("run"),
         results: &runner::Observed::default().into_record(&plan.layout, 0, report::Verdict::Invalid),
     };
-    report.write(&folder).unwrap();
-    (project, folder.path().to_owned())
+    report.write(&directory).unwrap();
+    (project, directory.path().to_owned())
 }
 
 /// Returns the content of every file below a directory, by its relative path.
@@ -161,7 +161,7 @@ fn report_has_the_query_the_crash_model_and_the_files_of_each_role() {
         resolved => resolved.unwrap(),
     };
     plan.disks.faulty.rules.names = faulty_disk::model::NameModel::Posix;
-    let folder = Folder::create(project.path(), "report").unwrap();
+    let directory = RunDirectory::create(project.path(), "report").unwrap();
     let mut results = crate::conditions::tests::run(&["api", "cache", "db"], &[("power", 3)]);
     for name in ["paid", "paid once"] {
         results.details.invariants.push(application::Finding::new(name, Ruling::Invalid, String::new()));
@@ -176,9 +176,9 @@ fn report_has_the_query_the_crash_model_and_the_files_of_each_role() {
         run: &project.path().join("run"),
         results: &results,
     };
-    report.write(&folder).unwrap();
+    report.write(&directory).unwrap();
 
-    let files = contents(folder.path());
+    let files = contents(directory.path());
     let readme = &files["README.md"];
     for part in [
         "This query returns no rows:\n    SELECT 2\n",

@@ -44,13 +44,13 @@ fn known_finding_hides_neither_another_name_nor_another_fault() {
 
 #[test]
 fn finding_is_known_only_if_the_further_faults_pass_alone() {
-    let directory = tempfile::tempdir().unwrap();
-    let folder = Folder::open(directory.path()).unwrap();
+    let temporary = tempfile::tempdir().unwrap();
+    let directory = RunDirectory::open(temporary.path()).unwrap();
     let record = conditions::tests::run(&["node"; 3], &[("kill", 1), ("pause", 2)]);
-    record.save(&folder).unwrap();
+    record.save(&directory).unwrap();
     let steps = "step = [{ at = '1s', until = '2s', fault = 'kill', nodes = ['n1'] },
                          { at = '3s', until = '4s', fault = 'pause', nodes = ['n2'] }]";
-    folder.write("schedule.toml", steps).unwrap();
+    directory.write("schedule.toml", steps).unwrap();
     let known = KnownFindings(vec![KnownFinding {
         path: "known".to_owned(),
         saved: SavedFinding::new(SavedEngine::Run, "lost write", &coverage(&["kill"])),
@@ -63,7 +63,7 @@ fn finding_is_known_only_if_the_further_faults_pass_alone() {
         let mut case = Case { schedule: Some(steps.to_owned()), ..Case::default() };
         let mut outcome = Outcome {
             coverage: record.coverage.clone(),
-            folder: Some(directory.path().to_owned()),
+            directory: Some(temporary.path().to_owned()),
             ..Outcome::default()
         };
         outcome.set_findings([Finding::new(Kind::History, "lost write", "")]);
@@ -87,7 +87,7 @@ fn finding_is_known_only_if_the_further_faults_pass_alone() {
         damaged.precondition = Some("after damage".to_owned());
         let mut outcome = Outcome {
             coverage: record.coverage.clone(),
-            folder: Some(directory.path().to_owned()),
+            directory: Some(temporary.path().to_owned()),
             ..Outcome::default()
         };
         outcome.set_findings([damaged]);

@@ -14,7 +14,7 @@ fn recorded(name: &str) -> Outcome {
     let mut outcome = Outcome::default();
     outcome.set_findings(record.findings.into_iter().chain(record.doubts));
     outcome.coverage = record.coverage;
-    outcome.folder = Some(directory);
+    outcome.directory = Some(directory);
     outcome
 }
 

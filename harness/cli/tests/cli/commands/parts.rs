@@ -153,8 +153,8 @@ fn parts_that_do_not_fit_make_the_verdict_unknown() {
     let dir = tempdir().unwrap();
     let dir = dir.path();
     let run = |flags: &str| json(dir, &format!("{VALID} --seeds 0..8 --part {flags}"));
-    let doubt = |folders: &str, runs: u64, expected: &str| {
-        let merged = json(dir, &format!("merge {folders}"));
+    let doubt = |directories: &str, runs: u64, expected: &str| {
+        let merged = json(dir, &format!("merge {directories}"));
         assert!(merged["verdict"] == "unknown" && merged["runs"] == runs, "{merged:#}");
         assert!(merged["doubts"][0].as_str().unwrap().starts_with(expected), "{merged:#}");
     };

@@ -41,8 +41,8 @@ pub(crate) fn has_fuse() -> bool {
 
 /// Whether a program is installed. If not, the test is skipped with a message.
 pub(crate) fn is_installed(program: &str) -> bool {
-    let folders = env::var_os("PATH").unwrap_or_default();
-    let installed = env::split_paths(&folders).any(|dir| dir.join(program).is_file());
+    let directories = env::var_os("PATH").unwrap_or_default();
+    let installed = env::split_paths(&directories).any(|dir| dir.join(program).is_file());
     if !installed {
         println!("skipped: {program} is not installed");
     }

@@ -47,7 +47,7 @@ impl Server {
         let launch = Launch {
             program: "sh".into(),
             arguments: vec!["-c".into(), format!("{CERTIFICATES}{script}").into()],
-            folder: Some(dir.path().to_owned()),
+            directory: Some(dir.path().to_owned()),
             environment: variables(&ports).map(|(name, value)| (name.into(), Some(value.into()))).into(),
             stdout: dir.path().join("log"),
             stderr: dir.path().join("log"),

@@ -34,7 +34,7 @@ done
 #[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
 pub(super) fn is_skipped() -> bool {
     static SKIP_REASON: LazyLock<Option<String>> = LazyLock::new(|| {
-        let (_folder, mut harness) = echo(":", "--seed 0");
+        let (_directory, mut harness) = echo(":", "--seed 0");
         let run = Run::of(&mut harness);
         run.stderr.lines().find(|line| line.contains("runs are in real time")).map(str::to_owned)
     });
@@ -120,7 +120,7 @@ fn storm_is_cut_short_and_the_search_goes_on() {
         return;
     }
     let storm = r#"while :; do echo '{"src":"n0","dest":"n0","body":{"type":"storm"}}'; done"#;
-    let (_folder, mut harness) = echo(storm, "--seeds 0..2 --threads 1");
+    let (_directory, mut harness) = echo(storm, "--seeds 0..2 --threads 1");
     let run = Run::of(&mut harness);
     run.assert_verdict("unknown");
     assert_eq!(run.report["series"]["runs"], 2);
@@ -175,7 +175,7 @@ fn failure_that_does_not_repeat_is_reported_as_such() {
     }
     // Make only the first run fail. The marker file is next to the program, because each run gets a new
     // working directory.
-    let (_folder, mut harness) = echo(r#"[ -e "$0.ran" ] || { : > "$0.ran"; exit 3; }"#, "--seed 0");
+    let (_directory, mut harness) = echo(r#"[ -e "$0.ran" ] || { : > "$0.ran"; exit 3; }"#, "--seed 0");
     let run = Run::of(&mut harness);
     run.assert_verdict("invalid");
     assert_eq!(run.report["repetition"], "no-failure");
@@ -187,7 +187,7 @@ fn nondeterministic_call_is_named() {
     if is_skipped() {
         return;
     }
-    let (_folder, mut harness) = echo("python3 -c 'import socket; socket.socket()'", "--seed 0 --rate 1");
+    let (_directory, mut harness) = echo("python3 -c 'import socket; socket.socket()'", "--seed 0 --rate 1");
     let run = Run::of(&mut harness);
     run.assert_verdict("valid");
     assert_eq!(run.report["search"]["results"]["situations"]["not repeatable: socket"]["runs"], 1);
@@ -199,7 +199,7 @@ fn endless_computation_names_the_node_and_its_message() {
     if is_skipped() {
         return;
     }
-    let (_folder, mut harness) = echo("while :; do :; done", "--seed 0");
+    let (_directory, mut harness) = echo("while :; do :; done", "--seed 0");
     let run = Run::of(&mut harness);
     run.assert_verdict("unknown");
     assert!(
@@ -213,7 +213,7 @@ fn unsupported_blocking_call_is_unknown() {
     if is_skipped() {
         return;
     }
-    let (_folder, mut harness) = echo("mkfifo fifo; : > fifo", "--seeds 0..2");
+    let (_directory, mut harness) = echo("mkfifo fifo; : > fifo", "--seeds 0..2");
     let run = Run::of(&mut harness);
     run.assert_verdict("unknown");
     assert!(run.reason().contains("in `open`") && run.reason().contains("--seed 0 --real-time"), "{run}");
@@ -248,7 +248,7 @@ fn reducing_does_not_trade_one_crash_for_another() {
     let command = r#"[ -e "$0.first" ] || echo "${BASH_REMATCH[1]}" > "$0.first"
         (( ++count > 1 )) || [ "${BASH_REMATCH[1]}" = "$(< "$0.first")" ] || exit 4
         (( count < 3 )) || exit 3"#;
-    let (_folder, mut harness) = echo(command, "--seed 0 --rate 10");
+    let (_directory, mut harness) = echo(command, "--seed 0 --rate 10");
     let run = Run::of(&mut harness);
     assert!(run.reason().contains("code 3") && size(&run, "ops") == 3, "{run}");
     assert!(run.report["remarks"].to_string().contains("--seed 0 --real-time"), "{run}");
@@ -317,7 +317,7 @@ fn series_whose_fault_never_took_effect_is_unknown() {
     Run::of(harness.args(["--part", "1/1"])).assert_verdict("unknown");
 
     // Unlike a series, a single run is valid even if its fault had no effect, as in Maelstrom.
-    let (_folder, mut single) = echo(":", "--nemesis loss --seed 0");
+    let (_directory, mut single) = echo(":", "--nemesis loss --seed 0");
     Run::of(&mut single).assert_verdict("valid");
 }
 

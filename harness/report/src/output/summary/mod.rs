@@ -26,7 +26,7 @@ use self::layout::{Block, Screen, Section};
 use crate::exit::CliError;
 use crate::render::{self, abridged};
 use crate::words::quote;
-use crate::{Coverage, Folder, Synopsis, Verdict};
+use crate::{Coverage, RunDirectory, Synopsis, Verdict};
 
 /// The result of a command, formatted for a terminal.
 ///
@@ -169,7 +169,7 @@ fn link_to(directory: &Path) -> Option<PathBuf> {
     let target = directory.canonicalize().ok()?;
     // The symlinks are in the output directory, which is at most two levels above `directory`.
     let parents = directory.ancestors().skip(1).take(2);
-    let mut links =
-        parents.flat_map(|parent| [Folder::LATEST, Folder::LATEST_SEARCH].map(|name| parent.join(name)));
+    let mut links = parents
+        .flat_map(|parent| [RunDirectory::LATEST, RunDirectory::LATEST_SEARCH].map(|name| parent.join(name)));
     links.find(|link| link.canonicalize().is_ok_and(|resolved| resolved == target))
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 
 use super::{FORMAT, RunRecord, stored};
-use crate::{Folder, FolderError, Verdict};
+use crate::{DirectoryError, RunDirectory, Verdict};
 
 /// The key under which the summary of a multi-seed run holds the record of its failed run.
 const NESTED_RECORD: &str = "record";
@@ -31,7 +31,7 @@ impl RunRecord {
     /// Reads `results.json` from a run directory, converting older formats. The directory may have been moved
     /// since the run.
     pub fn read(directory: &Path) -> Result<RunRecord, RecordError> {
-        let path = directory.join(Folder::RESULTS);
+        let path = directory.join(RunDirectory::RESULTS);
         let object = match read_json(&path) {
             Ok(object) => object,
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
@@ -43,22 +43,22 @@ impl RunRecord {
             return Err(RecordError::Foreign(path));
         }
         let record = parse(object).map_err(|error| RecordError::Unreadable(path, error))?;
-        Ok(RunRecord { folder: Some(directory.to_owned()), ..record })
+        Ok(RunRecord { directory: Some(directory.to_owned()), ..record })
     }
 
     /// Deserializes the engine-specific `details`, which [`RunRecord::read`] leaves as raw JSON.
     pub fn parse_details<Details: DeserializeOwned>(&self) -> Result<Details, RecordError> {
         Details::deserialize(&self.details).map_err(|error| {
-            let directory = self.folder.clone().unwrap_or_default();
-            RecordError::Unreadable(directory.join(Folder::RESULTS), error.into())
+            let directory = self.directory.clone().unwrap_or_default();
+            RecordError::Unreadable(directory.join(RunDirectory::RESULTS), error.into())
         })
     }
 }
 
 impl<Details: Serialize> RunRecord<Details> {
     /// Writes the record into a run directory, atomically.
-    pub fn save(&self, folder: &Folder) -> Result<(), FolderError> {
-        folder.write_json(Folder::RESULTS, self)
+    pub fn save(&self, directory: &RunDirectory) -> Result<(), DirectoryError> {
+        directory.write_json(RunDirectory::RESULTS, self)
     }
 
     /// Adds this record to the JSON summary of a multi-seed run. It is nested under its own key, because the
@@ -68,18 +68,18 @@ impl<Details: Serialize> RunRecord<Details> {
     }
 }
 
-impl Folder {
+impl RunDirectory {
     /// The name of the file with the verdict.
     pub(crate) const RESULTS: &str = "results.json";
 
     /// Writes the results of a command that made many runs, such as a series or a recheck.
-    pub fn save_summary(&self, summary: &Value) -> Result<(), FolderError> {
-        self.write_json(Folder::RESULTS, summary)
+    pub fn save_summary(&self, summary: &Value) -> Result<(), DirectoryError> {
+        self.write_json(RunDirectory::RESULTS, summary)
     }
 
     /// Returns the metadata of a directory's `results.json`, which exists once the run has finished.
     pub fn results_metadata(directory: &Path) -> Option<fs::Metadata> {
-        fs::symlink_metadata(directory.join(Folder::RESULTS)).ok()
+        fs::symlink_metadata(directory.join(RunDirectory::RESULTS)).ok()
     }
 }
 

@@ -24,7 +24,7 @@ use serde_json::{Map, Value};
 pub use self::commands::Commands;
 pub use self::fault::{InjectedFault, InterceptedRequest, Targets};
 pub use self::file::RecordError;
-use crate::{Coverage, Finding, Folder, Naming, Verdict};
+use crate::{Coverage, Finding, Naming, RunDirectory, Verdict};
 
 /// The version of the record's format. Release 0.1.5 and earlier wrote none.
 const FORMAT: u64 = 1;
@@ -60,8 +60,8 @@ pub struct RunRecord<Details = Map<String, Value>> {
     pub coverage: Coverage,
     /// The run directory, unless the run ended before it had one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(serialize_with = "crate::run_directory::lossy_path")]
-    pub folder: Option<PathBuf>,
+    #[serde(rename = "folder", serialize_with = "crate::run_directory::lossy_path")]
+    pub directory: Option<PathBuf>,
     /// The commands that repeat the run.
     pub commands: Commands,
     /// The results that only this engine has.
@@ -118,7 +118,7 @@ impl RunRecord {
             nodes: Vec::new(),
             faults: Vec::new(),
             coverage: Coverage::default(),
-            folder: None,
+            directory: None,
             commands: Commands::default(),
             details: Map::new(),
         }
@@ -141,7 +141,7 @@ impl<Details> RunRecord<Details> {
             nodes: self.nodes,
             faults: self.faults,
             coverage: self.coverage,
-            folder: self.folder,
+            directory: self.directory,
             commands: self.commands,
             details,
         }
@@ -176,7 +176,7 @@ impl<Details> RunRecord<Details> {
 
     /// Returns the path of the HTML report, if the run has one.
     pub fn report(&self) -> Option<PathBuf> {
-        let path = self.folder.as_ref()?.join(Folder::PAGE);
+        let path = self.directory.as_ref()?.join(RunDirectory::PAGE);
         path.is_file().then_some(path)
     }
 }

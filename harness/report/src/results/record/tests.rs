@@ -9,9 +9,9 @@ use super::*;
 use crate::Kind;
 
 fn read(text: &str) -> Result<RunRecord, RecordError> {
-    let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("results.json"), text).unwrap();
-    RunRecord::read(directory.path())
+    let temporary = tempfile::tempdir().unwrap();
+    fs::write(temporary.path().join("results.json"), text).unwrap();
+    RunRecord::read(temporary.path())
 }
 
 fn failed_run() -> RunRecord {
@@ -36,19 +36,19 @@ fn failed_run() -> RunRecord {
 
 #[test]
 fn saved_record_is_read_back_unchanged() {
-    let directory = tempfile::tempdir().unwrap();
-    let folder = Folder::open(directory.path()).unwrap();
-    let written = RunRecord { folder: Some(folder.path().to_owned()), ..failed_run() };
-    written.save(&folder).unwrap();
+    let temporary = tempfile::tempdir().unwrap();
+    let directory = RunDirectory::open(temporary.path()).unwrap();
+    let written = RunRecord { directory: Some(directory.path().to_owned()), ..failed_run() };
+    written.save(&directory).unwrap();
 
-    let read = RunRecord::read(folder.path()).unwrap();
+    let read = RunRecord::read(directory.path()).unwrap();
     assert_eq!(format!("{read:?}"), format!("{written:?}"));
     assert_eq!(read.nodes[2], RecordedNode { name: NodeId(3), role: "db".to_owned(), index: 2, label: None });
 }
 
 #[test]
 fn record_is_serialized_even_if_its_path_is_not_utf8() {
-    let record = RunRecord { folder: Some(OsStr::from_bytes(b"runs\xff").into()), ..failed_run() };
+    let record = RunRecord { directory: Some(OsStr::from_bytes(b"runs\xff").into()), ..failed_run() };
     assert_eq!(json!(record)["folder"], "runs\u{fffd}");
 }
 

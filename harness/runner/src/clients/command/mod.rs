@@ -126,7 +126,7 @@ impl Protocol for Command {
 
     fn client(&self, node: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
         let launch = (self.launch)(node, endpoints);
-        let stderr = endpoints.folder.join("clients");
+        let stderr = endpoints.directory.join("clients");
         Box::new(Client {
             program: Arc::clone(&self.program),
             launch: Launch { stderr, ..launch },

@@ -13,17 +13,17 @@ const START: Duration = Duration::from_secs(10);
 
 /// A fixture that runs a script as the client program in a temporary directory.
 struct Clients {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     protocol: Command,
 }
 
 impl Clients {
     fn of(script: &str) -> Clients {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let launch = Launch {
             program: "sh".into(),
             arguments: vec!["-c".into(), script.into()],
-            folder: Some(folder.path().to_owned()),
+            directory: Some(directory.path().to_owned()),
             ..Launch::default()
         };
         let protocol = Command::new(
@@ -34,12 +34,12 @@ impl Clients {
             START,
             false,
         );
-        Clients { folder, protocol }
+        Clients { directory, protocol }
     }
 
     fn client(&self) -> Box<dyn protocol::Client> {
         let endpoints = Endpoints {
-            folder: self.folder.path().to_owned(),
+            directory: self.directory.path().to_owned(),
             ..Endpoints::at(([127, 0, 0, 1], 7001).into())
         };
         self.protocol.client(NodeId(1), &endpoints, Reads::default())
@@ -48,7 +48,7 @@ impl Clients {
     /// Waits until the process in the `pid` file has the expected `/proc` state. `None` means that it no
     /// longer exists.
     fn await_state(&self, is_expected: impl Fn(Option<char>) -> bool) {
-        let pid = std::fs::read_to_string(self.folder.path().join("pid")).unwrap();
+        let pid = std::fs::read_to_string(self.directory.path().join("pid")).unwrap();
         let began = std::time::Instant::now();
         loop {
             let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap_or_default();
@@ -161,7 +161,7 @@ async fn first_op_of_a_later_program_times_out_like_any_other() {
         r#"read line; echo $$ > pid; test -e seen && exec sleep 600; touch seen; echo '{"type": "ok"}'"#;
     let clients = Clients::of(script);
     assert_eq!(ask(&mut *clients.client(), Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
-    let pid = clients.folder.path().join("pid");
+    let pid = clients.directory.path().join("pid");
     std::fs::remove_file(&pid).unwrap();
 
     // Advance the paused clock only after the script has read the op and written `pid`, so that startup takes
@@ -185,11 +185,11 @@ async fn startup_does_not_count_toward_op_timeout() {
     let clients = Clients::of(script);
     clients.protocol.program.note_first_answer(Duration::ZERO);
     let start_slowly = async {
-        while !clients.folder.path().join("pid").exists() {
+        while !clients.directory.path().join("pid").exists() {
             tokio::task::yield_now().await;
         }
         let_ops_time_out().await;
-        std::fs::write(clients.folder.path().join("go"), "").unwrap();
+        std::fs::write(clients.directory.path().join("go"), "").unwrap();
     };
     let mut client = clients.client();
     let (outcome, ()) = tokio::join!(biased; ask(&mut *client, Op::Write(1)), start_slowly);
@@ -221,7 +221,7 @@ async fn paused_program_resumes_for_its_next_op() {
     let clients = Clients::of(r#"echo $$ > pid; while read line; do echo '{"type": "ok"}'; done"#);
     let Command { launch, program, .. } = &clients.protocol;
     let launch = launch(NodeId(1), &Endpoints::at(([127, 0, 0, 1], 7001).into()));
-    let launch = Launch { stderr: clients.folder.path().join("clients"), ..launch };
+    let launch = Launch { stderr: clients.directory.path().join("clients"), ..launch };
     let mut client = Client { program: Arc::clone(program), launch, running: None };
     assert_eq!(ask(&mut client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
     protocol::Client::stand_still(&mut client);

@@ -97,7 +97,7 @@ mod tests {
             client: address(1000 + node.0),
             peer: address(2000 + node.0),
             metrics: address(3000 + node.0),
-            folder: PathBuf::from(format!("run/{node}")),
+            directory: PathBuf::from(format!("run/{node}")),
         };
         let links = [(1, 2), (2, 1)].map(|(from, to)| Link::new(NodeId(from), NodeId(to)));
         let map = ClusterMap {

@@ -105,7 +105,7 @@ mod tests {
             "protocol = 'http'\nstart = ['x']\n[op.a]\narguments = {{ name = 'uuid', row = 'unique' }}\n{keys}"
         );
         let context = system_file::ParseContext::new(Vec::new(), Vec::new(), || unreachable!());
-        let file = system_file::parse(&text, &Files::Folder("/app".into()), &context).unwrap();
+        let file = system_file::parse(&text, &Files::Directory("/app".into()), &context).unwrap();
         build(&file.application.http.ops["a"][0], &json!({ "name": name, "row": -7 }), "host")
     }
 

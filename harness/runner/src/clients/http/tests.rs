@@ -45,7 +45,7 @@ impl Session {
         let text = format!("protocol = 'http'\nstart = ['x']\n{keys}");
         let context = ParseContext::new(Vec::new(), Vec::new(), || unreachable!());
         let application =
-            system_file::parse(&text, &Files::Folder("/app".into()), &context).unwrap().application;
+            system_file::parse(&text, &Files::Directory("/app".into()), &context).unwrap().application;
         let service = Arc::new(Service {
             api: application.http,
             transport: Transport::default(),

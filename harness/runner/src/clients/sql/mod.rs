@@ -229,9 +229,9 @@ impl Protocol for Sql {
     fn clean_up<'a>(
         &'a self,
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
-        run_folder: &'a Path,
+        run_directory: &'a Path,
     ) -> BoxFuture<'a, Result<(), String>> {
-        self.drop_tables(nodes, run_folder).boxed()
+        self.drop_tables(nodes, run_directory).boxed()
     }
 }
 

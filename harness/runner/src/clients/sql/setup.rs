@@ -185,14 +185,14 @@ impl Sql {
 
     /// Drops the run's tables. Keeps them if the database's files are inside the run directory, so that the
     /// user can inspect them later.
-    pub(super) async fn drop_tables(&self, nodes: &Nodes, run_folder: &Path) -> Result<(), String> {
+    pub(super) async fn drop_tables(&self, nodes: &Nodes, run_directory: &Path) -> Result<(), String> {
         if self.is_foreign {
             return self.drop_tables_at_primary(nodes).await;
         }
         let Some(server) = self.server() else { return Ok(()) };
-        let data_directory = server.data_directory.filter(|folder| folder.is_absolute());
-        let data_directory = data_directory.and_then(|folder| folder.canonicalize().ok());
-        if data_directory.is_some_and(|folder| folder.starts_with(run_folder)) {
+        let data_directory = server.data_directory.filter(|directory| directory.is_absolute());
+        let data_directory = data_directory.and_then(|directory| directory.canonicalize().ok());
+        if data_directory.is_some_and(|directory| directory.starts_with(run_directory)) {
             return Ok(());
         }
         let dropped = self.drop_tables_at_primary(nodes).await;

@@ -29,16 +29,16 @@ pub(crate) fn missing_library() -> Option<String> {
 }
 
 fn library() -> Option<PathBuf> {
-    LIBRARY_DIRS.iter().map(|folder| Path::new(folder).join(LIBRARY)).find(|path| path.exists())
+    LIBRARY_DIRS.iter().map(|directory| Path::new(directory).join(LIBRARY)).find(|path| path.exists())
 }
 
-/// Makes `launch` preload the library and read its offset from a file in `folder`. Does nothing if the
+/// Makes `launch` preload the library and read its offset from a file in `directory`. Does nothing if the
 /// library is missing.
-pub(in crate::cluster) fn preload(mut launch: Launch, folder: &Path) -> io::Result<Launch> {
+pub(in crate::cluster) fn preload(mut launch: Launch, directory: &Path) -> io::Result<Launch> {
     let Some(library) = library() else { return Ok(launch) };
-    fs::create_dir_all(folder)?;
-    let folder = std::path::absolute(folder)?;
-    set_offset(&folder, 0)?;
+    fs::create_dir_all(directory)?;
+    let directory = std::path::absolute(directory)?;
+    set_offset(&directory, 0)?;
     // jemalloc reads the time before libfaketime is initialized. Preload libc too, so that its allocator is
     // used instead.
     let mut libraries = library.into_os_string();
@@ -50,7 +50,7 @@ pub(in crate::cluster) fn preload(mut launch: Launch, folder: &Path) -> io::Resu
     }
     launch.environment.extend([
         ("LD_PRELOAD".into(), Some(libraries)),
-        ("FAKETIME_TIMESTAMP_FILE".into(), Some(folder.join(OFFSET).into())),
+        ("FAKETIME_TIMESTAMP_FILE".into(), Some(directory.join(OFFSET).into())),
         ("FAKETIME_NO_CACHE".into(), Some("1".into())),
         ("FAKETIME_DISABLE_SHM".into(), Some("1".into())), // a killed node would leak shared memory
         ("FAKETIME_DONT_FAKE_MONOTONIC".into(), Some("1".into())),
@@ -59,31 +59,31 @@ pub(in crate::cluster) fn preload(mut launch: Launch, folder: &Path) -> io::Resu
 }
 
 /// Atomically replaces the offset, given in nanoseconds.
-fn set_offset(folder: &Path, offset: i64) -> io::Result<()> {
+fn set_offset(directory: &Path, offset: i64) -> io::Result<()> {
     let sign = if offset < 0 { '-' } else { '+' };
     let (seconds, rest) = (offset.unsigned_abs() / 1_000_000_000, offset.unsigned_abs() % 1_000_000_000);
-    let next = folder.join("faketime.next");
+    let next = directory.join("faketime.next");
     fs::write(&next, format!("{sign}{seconds}.{rest:09}\n"))?;
-    fs::rename(next, folder.join(OFFSET))
+    fs::rename(next, directory.join(OFFSET))
 }
 
 /// The file from which libfaketime reads the clock offset, and an inotify watch that counts those reads.
 pub(in crate::cluster) struct OffsetFile {
-    folder: PathBuf,
+    directory: PathBuf,
     opened: Inotify,
 }
 
 impl OffsetFile {
     /// Starts counting reads of the offset file in this directory.
-    pub(in crate::cluster) fn watch(folder: &Path) -> io::Result<OffsetFile> {
+    pub(in crate::cluster) fn watch(directory: &Path) -> io::Result<OffsetFile> {
         let opened = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
-        opened.add_watch(folder, AddWatchFlags::IN_OPEN)?;
-        Ok(OffsetFile { folder: folder.to_owned(), opened })
+        opened.add_watch(directory, AddWatchFlags::IN_OPEN)?;
+        Ok(OffsetFile { directory: directory.to_owned(), opened })
     }
 
     /// Sets the program's wall clock offset, in nanoseconds.
     pub(in crate::cluster) fn set(&self, offset: i64) -> io::Result<()> {
-        set_offset(&self.folder, offset)
+        set_offset(&self.directory, offset)
     }
 
     /// Returns the number of reads since the last call. This is a lower bound, because inotify merges
@@ -108,7 +108,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::clocks::foreign_clock::ForeignClock;
-    use crate::cluster::clocks::{Clocks, Folders};
+    use crate::cluster::clocks::{Clocks, Directories};
 
     /// Runs `date` with the library preloaded, before, during and after a clock jump.
     #[test]
@@ -117,10 +117,10 @@ mod tests {
             println!("skipped: libfaketime is not installed");
             return;
         }
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let (_clock, launch) =
-            ForeignClock::start(NodeId(1), Launch::default(), None, folder.path()).unwrap();
-        let of = Folders::from([(NodeId(1), folder.path().to_owned())]);
+            ForeignClock::start(NodeId(1), Launch::default(), None, directory.path()).unwrap();
+        let of = Directories::from([(NodeId(1), directory.path().to_owned())]);
         let ahead = || {
             let mut date = Command::new("date");
             date.arg("+%s%N").stdin(Stdio::null());
@@ -135,7 +135,7 @@ mod tests {
         let evidence = |clocks| nemesis::Evidence { clocks, ..nemesis::Evidence::default() };
         let skew = Skew::Jump { by: Shift::millis(-1_000_000) };
         let injected = evidence(clocks.skew(&of, skew).unwrap());
-        let files = ClockFiles::open(folder.path()).unwrap();
+        let files = ClockFiles::open(directory.path()).unwrap();
         // Wait until `date` sees the skewed clock and the background thread has recorded that read.
         while ahead() > -900 * second || files.used().unwrap().offsets.wall == 0 {
             assert!(begin.elapsed() < Duration::from_mins(1), "the clock is right");

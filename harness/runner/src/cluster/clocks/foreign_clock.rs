@@ -83,29 +83,29 @@ pub(in crate::cluster) struct ForeignClock {
 }
 
 impl ForeignClock {
-    /// Starts managing the clock through the files in `folder`. Also returns `launch` with libfaketime
+    /// Starts managing the clock through the files in `directory`. Also returns `launch` with libfaketime
     /// preloaded, unless the patch covers all processes.
     pub(in crate::cluster) fn start(
         node: NodeId,
         mut launch: Launch,
         scope: Option<Scope>,
-        folder: &Path,
+        directory: &Path,
     ) -> io::Result<(ForeignClock, Launch)> {
-        let mut keeper = OffsetUpdater::open(folder)?;
+        let mut keeper = OffsetUpdater::open(directory)?;
         if scope != Some(Scope::All) {
-            launch = faketime::preload(launch, folder)?;
-            keeper.library = Some(OffsetFile::watch(folder)?);
+            launch = faketime::preload(launch, directory)?;
+            keeper.library = Some(OffsetFile::watch(directory)?);
         }
         if scope.is_some() {
-            keeper.patched = Some(Arc::new(Clock::open(&folder.join(PATCHED_CLOCK))?));
+            keeper.patched = Some(Arc::new(Clock::open(&directory.join(PATCHED_CLOCK))?));
         }
         let patch = keeper.patched.clone().zip(scope);
         Ok((ForeignClock::keep(node, keeper, patch)?, launch))
     }
 
     /// Starts managing the clock of a node that runs in virtual time.
-    pub(in crate::cluster) fn start_traced(node: NodeId, folder: &Path) -> io::Result<ForeignClock> {
-        let keeper = OffsetUpdater { traced_host: Some(address(node)), ..OffsetUpdater::open(folder)? };
+    pub(in crate::cluster) fn start_traced(node: NodeId, directory: &Path) -> io::Result<ForeignClock> {
+        let keeper = OffsetUpdater { traced_host: Some(address(node)), ..OffsetUpdater::open(directory)? };
         ForeignClock::keep(node, keeper, None)
     }
 
@@ -154,8 +154,8 @@ struct OffsetUpdater {
 }
 
 impl OffsetUpdater {
-    fn open(folder: &Path) -> io::Result<OffsetUpdater> {
-        let files = ClockFiles::open(folder)?;
+    fn open(directory: &Path) -> io::Result<OffsetUpdater> {
+        let files = ClockFiles::open(directory)?;
         let used = ClockUse::default();
         Ok(OffsetUpdater {
             files,

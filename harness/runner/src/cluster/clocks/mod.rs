@@ -30,13 +30,17 @@ pub(crate) struct Clocks {
 }
 
 /// The fault control directory of each affected node.
-pub(crate) type Folders = Vec<(NodeId, PathBuf)>;
+pub(crate) type Directories = Vec<(NodeId, PathBuf)>;
 
 impl Clocks {
     /// Skews the nodes' clocks, and returns their offsets before and after.
-    pub(crate) fn skew(&mut self, of: &Folders, skew: Skew) -> io::Result<BTreeMap<NodeId, ClockReading>> {
-        for (node, folder) in of {
-            self.before.insert(*node, ClockFiles::open(folder)?.used()?);
+    pub(crate) fn skew(
+        &mut self,
+        of: &Directories,
+        skew: Skew,
+    ) -> io::Result<BTreeMap<NodeId, ClockReading>> {
+        for (node, directory) in of {
+            self.before.insert(*node, ClockFiles::open(directory)?.used()?);
         }
         self.change(of, |clocks, now| match skew {
             Skew::Jump { by } => clocks.jump(now, by.0),
@@ -46,18 +50,18 @@ impl Clocks {
     }
 
     /// Heals the nodes' clocks, and returns their offsets before and after.
-    pub(crate) fn reset(&mut self, of: &Folders) -> io::Result<BTreeMap<NodeId, ClockReading>> {
+    pub(crate) fn reset(&mut self, of: &Directories) -> io::Result<BTreeMap<NodeId, ClockReading>> {
         self.change(of, WrongClocks::reset)
     }
 
     fn change(
         &self,
-        of: &Folders,
+        of: &Directories,
         change: impl Fn(&WrongClocks, u64) -> WrongClocks,
     ) -> io::Result<BTreeMap<NodeId, ClockReading>> {
         let mut changed = Vec::new();
-        for (node, folder) in of {
-            let files = ClockFiles::open(folder)?;
+        for (node, directory) in of {
+            let files = ClockFiles::open(directory)?;
             let wrong = files.wrong()?;
             let used = files.used()?;
             let now = now()?;
@@ -114,9 +118,9 @@ mod tests {
     /// Injects `skew` into a node that calls `uses` 20 times. Returns true if the fault had an observed
     /// effect.
     fn takes_effect(skew: Skew, uses: impl Fn(&NodeClocks)) -> bool {
-        let folder = tempfile::tempdir().unwrap();
-        let (n1, of) = (NodeId(1), Folders::from([(NodeId(1), folder.path().to_owned())]));
-        let node = NodeClocks::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let (n1, of) = (NodeId(1), Directories::from([(NodeId(1), directory.path().to_owned())]));
+        let node = NodeClocks::open(directory.path()).unwrap();
         let read = |node: &NodeClocks| node.read(Both { mono: now().unwrap(), wall: 0 }).unwrap();
         let mut clocks = Clocks::default();
         let evidence = |clocks| nemesis::Evidence { clocks, ..nemesis::Evidence::default() };
@@ -133,7 +137,7 @@ mod tests {
         }
         let healed = evidence(clocks.reset(&of).unwrap());
         read(&node);
-        let used = ClockFiles::open(folder.path()).unwrap().used().unwrap();
+        let used = ClockFiles::open(directory.path()).unwrap().used().unwrap();
         assert_eq!(used.offsets.wall, 0, "{skew}");
         let met = Met { ops: 1, lasted, ..Met::default() };
         effect_of(&Fault::Clock { nodes: [n1].into(), skew }, &injected, &healed, met).is_observed()

@@ -33,8 +33,8 @@ pub(in crate::cluster) struct Disks {
 impl Cluster {
     /// Opens the node's disk control files. Returns `None` if it has no fault directory.
     fn disk(&self, node: NodeId) -> Option<Control> {
-        let folder = self.members.get(&node)?.endpoints.faults();
-        folder.exists().then(|| Control::open(&folder).ok())?
+        let directory = self.members.get(&node)?.endpoints.faults();
+        directory.exists().then(|| Control::open(&directory).ok())?
     }
 
     /// Returns the node's disk fault counters, counted from the start of its current process.

@@ -97,7 +97,7 @@ impl MountedDisks {
             disk.request::<()>(DiskRequest::Open(data.clone()))?;
             Backing::Traced(disk)
         } else {
-            Backing::Mounted(Disk::open(&data, &endpoints.folder.join("disk.sock"), settings)?)
+            Backing::Mounted(Disk::open(&data, &endpoints.directory.join("disk.sock"), settings)?)
         };
         let own = NodeDisk {
             disk,
@@ -324,14 +324,14 @@ impl NodeDisk {
 
 fn list(top: &Path) -> io::Result<Listing> {
     let mut listing = Listing::new();
-    let mut folders = vec![PathBuf::new()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(top.join(&folder))? {
+    let mut directories = vec![PathBuf::new()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(top.join(&directory))? {
             let entry = entry?;
-            let path = folder.join(entry.file_name());
+            let path = directory.join(entry.file_name());
             let about = entry.metadata()?;
             if about.is_dir() {
-                folders.push(path.clone());
+                directories.push(path.clone());
                 listing.insert(path, None);
             } else {
                 listing.insert(path, Some((about.len(), about.modified()?)));

@@ -11,7 +11,7 @@ use super::damage::Damage;
 use super::mounted::MAX_LISTED;
 use super::recovery::Recovery;
 use crate::cluster::Cluster;
-use crate::folder::AFTER_POWER;
+use crate::directory::AFTER_POWER;
 
 /// How long syncs are blocked before the power is cut. This exposes a node that acknowledges writes before
 /// they are synced. Without it, a power failure would rarely find unsynced data.
@@ -63,7 +63,7 @@ impl Cluster {
     }
 
     fn lose_unsynced_data(&mut self, node: NodeId) -> io::Result<Loss> {
-        let record = self.member(node)?.endpoints.folder.join(AFTER_POWER);
+        let record = self.member(node)?.endpoints.directory.join(AFTER_POWER);
         let mut rng = self.mounted.rng.clone();
         let own = self.mounted.of(node)?;
         own.power_failures += 1;

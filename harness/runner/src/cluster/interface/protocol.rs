@@ -66,7 +66,7 @@ pub trait Protocol: Send + Sync {
     fn clean_up<'a>(
         &'a self,
         _nodes: &'a BTreeMap<NodeId, SocketAddr>,
-        _run_folder: &'a Path,
+        _run_directory: &'a Path,
     ) -> BoxFuture<'a, Result<(), String>> {
         ready(Ok(())).boxed()
     }

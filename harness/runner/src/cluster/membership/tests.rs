@@ -36,11 +36,11 @@ use crate::cluster::interface::system::System;
 use crate::cluster::interface::system_spec::SystemSpec;
 use crate::cluster::plan::Plan;
 use crate::cluster::probe::Leadership;
+use crate::directory::RealRunDirectory;
 use crate::error::Error;
 use crate::execution::play::{Played, Player, Recovery};
 use crate::execution::progress::Silent;
 use crate::execution::recorder::Recorder;
-use crate::folder::Folder;
 use crate::settings::layout::{Layout, Ports};
 use crate::settings::options::Reads;
 
@@ -89,7 +89,7 @@ impl Probe for Serving {
 /// A running test cluster whose nodes are `sleep` processes.
 struct Running {
     cluster: Cluster,
-    folder: Folder,
+    directory: RealRunDirectory,
     runtime: Runtime,
     _out: TempDir,
 }
@@ -101,9 +101,9 @@ fn start(protocol: Arc<dyn Protocol>, nodes: u16) -> Running {
     let system = Arc::new(Sleepers { spec, protocol });
     let mut plan = Plan::new(system, Some(nodes), BTreeMap::new()).unwrap();
     plan.output.directory = out.path().into();
-    let folder = plan.create_folder(SystemTime::now()).unwrap();
-    let cluster = runtime.block_on(Cluster::start(&plan, &folder)).unwrap();
-    Running { cluster, folder, runtime, _out: out }
+    let directory = plan.create_directory(SystemTime::now()).unwrap();
+    let cluster = runtime.block_on(Cluster::start(&plan, &directory)).unwrap();
+    Running { cluster, directory, runtime, _out: out }
 }
 
 impl Running {
@@ -223,7 +223,7 @@ fn nemesis_uses_the_membership_of_the_protocol() {
         nemesis: Nemesis::playing(Schedule::parse(FAULTS, &roles).unwrap(), roles, 0, limit),
         cluster: running.cluster,
         recorder: Arc::new(Recorder::new(tempfile::tempfile().unwrap())),
-        folder: running.folder,
+        directory: running.directory,
         leader: watch::channel(Leadership::default()).1,
         progress: Arc::new(Silent),
         active_faults: watch::channel(Vec::new()).0,

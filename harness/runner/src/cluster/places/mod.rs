@@ -35,8 +35,8 @@ use crate::cluster::addresses::ClusterMap;
 use crate::cluster::cleanup::Cleanup;
 use crate::cluster::interface::protocol::Probe;
 use crate::cluster::plan::Plan;
+use crate::directory::RealRunDirectory;
 use crate::error::Error;
-use crate::folder::Folder;
 use crate::settings::options::NetworkKind;
 
 /// The network environments that `--network` can select.
@@ -228,7 +228,7 @@ pub(crate) trait Place: Send + Sync {
 #[derive(Clone, Copy)]
 pub(crate) struct Opening<'a> {
     pub(super) plan: &'a Plan,
-    pub(super) folder: &'a Folder,
+    pub(super) directory: &'a RealRunDirectory,
     /// The list of things to undo if the run is killed.
     pub(super) cleanup: Option<&'a Cleanup>,
 }
@@ -236,7 +236,7 @@ pub(crate) struct Opening<'a> {
 /// Sets up the environment in which a run's nodes execute, and gives each node its addresses.
 pub(super) async fn open(run: Opening<'_>) -> Result<(Box<dyn Place>, ClusterMap), Error> {
     let mut map = ClusterMap {
-        token: token(run.folder),
+        token: token(run.directory),
         nodes: BTreeMap::new(),
         dial: BTreeMap::new(),
         second_ports: BTreeMap::new(),
@@ -263,8 +263,8 @@ fn choose(run: Opening<'_>) -> &'static PlaceEntry {
 
 /// Returns the cluster's name. It is unique among the runs on this machine, so a node that accidentally
 /// connects to a different run is rejected.
-fn token(folder: &Folder) -> String {
-    let mut parts = folder.path().components().rev().map(|part| part.as_os_str().to_string_lossy());
+fn token(directory: &RealRunDirectory) -> String {
+    let mut parts = directory.path().components().rev().map(|part| part.as_os_str().to_string_lossy());
     let (run, group) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     format!("{group}-{run}-{}", std::process::id())
 }

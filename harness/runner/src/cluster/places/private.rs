@@ -36,10 +36,10 @@ pub(super) struct Private {
 impl Private {
     /// Opens a private network with the run's settings. `hosts` is left empty for the caller to fill.
     pub(super) fn with_network(
-        Opening { plan, folder, .. }: Opening<'_>,
+        Opening { plan, directory, .. }: Opening<'_>,
         open: impl FnOnce(Settings) -> io::Result<private_net::Network>,
     ) -> Result<Private, Error> {
-        let capture = plan.network.capture.then(|| folder.create_file(CAPTURE)).transpose()?;
+        let capture = plan.network.capture.then(|| directory.create_file(CAPTURE)).transpose()?;
         let network =
             open(Settings { delay: plan.network.link_delay, seed: plan.seed, capture }).map_err(failed)?;
         // If faults are triggered by requests, start decoding traffic now. A connection may prepare a
@@ -55,24 +55,24 @@ impl Private {
         Ok(Private {
             network,
             hosts: BTreeMap::new(),
-            capture: plan.network.capture.then(|| folder.file(CAPTURE)),
+            capture: plan.network.capture.then(|| directory.file(CAPTURE)),
         })
     }
 
     fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
-        let Opening { plan, folder, .. } = run;
+        let Opening { plan, directory, .. } = run;
         let layout = &plan.layout;
         let nodes = layout.roles.nodes();
         let mut place = Private::with_network(run, |settings| {
-            private_net::Network::open(&nodes, folder.path(), settings)
+            private_net::Network::open(&nodes, directory.path(), settings)
         })?;
         for node in nodes {
             let at = |port| SocketAddr::from((address(node), port));
-            let folder = folder.node(node)?;
-            let settings = process::Settings::on(plan.nodes.cores).deleting_sockets_in(folder.clone());
+            let directory = directory.node(node)?;
+            let settings = process::Settings::on(plan.nodes.cores).deleting_sockets_in(directory.clone());
             let supervisor =
                 place.network.within(node, || Supervisor::start_with(settings)).map_err(failed)??;
-            place.hosts.insert(node, (supervisor, folder.clone()));
+            place.hosts.insert(node, (supervisor, directory.clone()));
             let ports = layout.ports[&node];
             map.nodes.insert(
                 node,
@@ -80,7 +80,7 @@ impl Private {
                     client: at(ports.client),
                     peer: at(ports.peer),
                     metrics: at(ports.metrics),
-                    folder,
+                    directory,
                 },
             );
         }
@@ -95,10 +95,10 @@ fn failed(source: io::Error) -> Error {
 
 impl Place for Private {
     fn spawn(&self, node: NodeId, launch: Launch) -> Result<Process, LaunchError> {
-        let (supervisor, folder) = &self.hosts[&node];
+        let (supervisor, directory) = &self.hosts[&node];
         let name = launch.name.as_deref().unwrap_or(launch.program.as_os_str());
         supervisor.spawn(Launch {
-            arguments: [on_host(node, folder, &launch.program, name), launch.arguments].concat(),
+            arguments: [on_host(node, directory, &launch.program, name), launch.arguments].concat(),
             environment: launch
                 .environment
                 .into_iter()

@@ -31,7 +31,7 @@ struct Proxies {
 
 impl Proxies {
     async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
-        let Opening { plan, folder, .. } = run;
+        let Opening { plan, directory, .. } = run;
         let system = &plan.system;
         let mut ports = Vec::new();
         let mut reserve = || match Port::reserve() {
@@ -41,8 +41,10 @@ impl Proxies {
         for node in ids::cluster(plan.node_count()) {
             let client = reserve()?;
             let peer = if system.spec().has_one_port { client } else { reserve()? };
-            map.nodes
-                .insert(node, Endpoints { client, peer, metrics: reserve()?, folder: folder.node(node)? });
+            map.nodes.insert(
+                node,
+                Endpoints { client, peer, metrics: reserve()?, directory: directory.node(node)? },
+            );
         }
         let mut links: Vec<(Link, SocketAddr)> = map.direct_links().collect();
         let each = |port: fn(&Endpoints) -> SocketAddr| {
@@ -64,7 +66,7 @@ impl Proxies {
             Some(url) if !plan.network.direct => Some(Toxiproxy::open(url, &map.token, &own, links).await?),
             _ => None,
         };
-        let settings = Settings::on(plan.nodes.cores).deleting_sockets_in(folder.file("nodes"));
+        let settings = Settings::on(plan.nodes.cores).deleting_sockets_in(directory.file("nodes"));
         let settings =
             if system.spec().leaves_shared_memory { settings.with_own_shared_memory() } else { settings };
         let supervisor = Supervisor::start_with(settings)?;

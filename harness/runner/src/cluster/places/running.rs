@@ -42,7 +42,7 @@ struct Hosts {
 /// Assigns the nodes' addresses. An external node's `peer` is its real address, and its `client` may be a
 /// proxy.
 async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
-    let Opening { plan, folder, .. } = run;
+    let Opening { plan, directory, .. } = run;
     let layout = &plan.layout;
     let system = &plan.system;
 
@@ -75,7 +75,8 @@ async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, 
             routed.map_err(|source| Error::Machine { what: "a proxy for clients", source })?;
         }
         let client = local_addr.unwrap_or(real);
-        map.nodes.insert(node, Endpoints { client, peer: real, metrics: real, folder: folder.node(node)? });
+        map.nodes
+            .insert(node, Endpoints { client, peer: real, metrics: real, directory: directory.node(node)? });
     }
 
     // Reserve loopback ports for the nodes that the harness starts itself.
@@ -88,10 +89,11 @@ async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, 
         let client = reserve()?;
         let has_one_port = layout.ports[&node].peer == layout.ports[&node].client;
         let peer = if has_one_port { client } else { reserve()? };
-        map.nodes.insert(node, Endpoints { client, peer, metrics: reserve()?, folder: folder.node(node)? });
+        map.nodes
+            .insert(node, Endpoints { client, peer, metrics: reserve()?, directory: directory.node(node)? });
     }
 
-    let settings = Settings::on(plan.nodes.cores).deleting_sockets_in(folder.file("nodes"));
+    let settings = Settings::on(plan.nodes.cores).deleting_sockets_in(directory.file("nodes"));
     let settings =
         if system.spec().leaves_shared_memory { settings.with_own_shared_memory() } else { settings };
     Ok(Box::new(Hosts {

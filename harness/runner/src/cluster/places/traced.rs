@@ -32,7 +32,7 @@ pub(crate) const VIRTUAL_FAULTS: &[Kind] =
     &[Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Power, Kind::Clock];
 /// The components of the run directory's path under the tracer. The path is the same for all runs, because
 /// nodes print and hash it, so a varying path would break determinism.
-pub(crate) const RUN_FOLDER: [&str; 3] = ["/dev/shm", "harness", "run"];
+pub(crate) const RUN_DIRECTORY: [&str; 3] = ["/dev/shm", "harness", "run"];
 /// The prefix that marks a line on stdout as a [`Request`] to the tracer.
 pub(crate) const REQUEST: &str = "?";
 
@@ -120,38 +120,38 @@ impl Request {
 struct Traced {
     supervisor: Supervisor,
     /// The directory of each node.
-    folders: BTreeMap<NodeId, PathBuf>,
+    directories: BTreeMap<NodeId, PathBuf>,
 }
 
 impl Traced {
     fn open(
-        Opening { plan, folder, .. }: Opening<'_>,
+        Opening { plan, directory, .. }: Opening<'_>,
         map: &mut ClusterMap,
     ) -> Result<Box<dyn Place>, Error> {
-        let mut folders = BTreeMap::new();
+        let mut directories = BTreeMap::new();
         for (node, ports) in &plan.layout.ports {
             let at = |port| SocketAddr::from((address(*node), port));
-            let folder = folder.node(*node)?;
-            let temporary = folder.join("tmp");
+            let directory = directory.node(*node)?;
+            let temporary = directory.join("tmp");
             fs::create_dir(&temporary).map_err(Error::file(&temporary))?;
-            folders.insert(*node, folder.clone());
+            directories.insert(*node, directory.clone());
             let endpoints = Endpoints {
                 client: at(ports.client),
                 peer: at(ports.peer),
                 metrics: at(ports.metrics),
-                folder,
+                directory,
             };
             map.nodes.insert(*node, endpoints);
         }
         map.dial = map.direct_links().collect();
-        Ok(Box::new(Traced { supervisor: Supervisor::start_with(process::Settings::on(None))?, folders }))
+        Ok(Box::new(Traced { supervisor: Supervisor::start_with(process::Settings::on(None))?, directories }))
     }
 }
 
 impl Place for Traced {
     fn spawn(&self, node: NodeId, launch: Launch) -> Result<Process, LaunchError> {
-        let folder = &self.folders[&node];
-        let mut environment = vec![("TMPDIR".into(), Some(folder.join("tmp").into()))];
+        let directory = &self.directories[&node];
+        let mut environment = vec![("TMPDIR".into(), Some(directory.join("tmp").into()))];
         environment
             .extend(launch.environment.into_iter().map(|(name, value)| (variable_on_host(name), value)));
         // Set the virtual host only for the node's program, not for the helper that launches it. The helper
@@ -161,7 +161,7 @@ impl Place for Traced {
 
         let name = launch.name.as_deref().unwrap_or(launch.program.as_os_str());
         self.supervisor.spawn(Launch {
-            arguments: [on_host(node, folder, &launch.program, name), launch.arguments].concat(),
+            arguments: [on_host(node, directory, &launch.program, name), launch.arguments].concat(),
             environment,
             program: "/proc/self/exe".into(),
             name: Some(FILES_HELPER.into()),
@@ -178,7 +178,7 @@ impl Place for Traced {
     }
 
     fn traffic(&self) -> io::Result<BTreeMap<Link, LinkTraffic>> {
-        let node_at = |host| self.folders.keys().copied().find(|node| address(*node) == host);
+        let node_at = |host| self.directories.keys().copied().find(|node| address(*node) == host);
         let links: Vec<(Ipv4Addr, Ipv4Addr, bool, Duration)> = Request::Traffic.send()?;
         let between_nodes = links.into_iter().filter_map(|(from, to, is_call, idle)| {
             Some((Link::new(node_at(from)?, node_at(to)?), LinkTraffic::new(is_call, idle)))

@@ -138,8 +138,8 @@ mod tests {
 
     /// Runs a shell script as the invariant for a history of ten lines.
     async fn answer_of(script: &str) -> Result<Finding, String> {
-        let folder = tempfile::tempdir().unwrap();
-        let program = shell(script, folder.path(), &Arc::default());
+        let directory = tempfile::tempdir().unwrap();
+        let program = shell(script, directory.path(), &Arc::default());
         run_program("it adds up", &program, DEADLINE, 10).await
     }
 
@@ -184,15 +184,15 @@ mod tests {
 
     #[test]
     fn model_with_a_key_for_each_op_is_undecided() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("history.jsonl");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("history.jsonl");
         let lines = iproduct!([1, 2], ["invoke", "ok"]).map(|(id, kind)| {
             format!(r#"{{"process":0,"type":"{kind}","f":"book","value":{{"id":{id},"seat":7}}}}"#)
         });
         fs::write(&path, lines.collect_vec().join("\n")).unwrap();
         let check = |key: &str, answer: &str| {
             let script = format!(r#"echo '{{"state":0}}'; while read step; do echo '{answer}'; done"#);
-            let program = shell(&script, folder.path(), &Arc::default());
+            let program = shell(&script, directory.path(), &Arc::default());
             let scope = Scope { ops: vec!["book".to_owned()], key: Some(key.to_owned()) };
             check_model("booked once", &program, &scope, CancellationToken::new())
         };

@@ -18,7 +18,7 @@ use serde_json::Value;
 use super::retries::MergedLines;
 use crate::capture::Capture;
 use crate::cluster::programs::Programs;
-use crate::folder::create_private;
+use crate::directory::create_private;
 use crate::logs::quotes::last_line;
 use crate::settings::secrets::{PREFIX, Secrets};
 

@@ -49,6 +49,7 @@ use crate::cluster::outside::left_by_other_runs;
 use crate::cluster::places::Obstacle;
 use crate::cluster::plan::Plan;
 use crate::cluster::probe::Leadership;
+use crate::directory::RealRunDirectory;
 use crate::error::Error;
 use crate::execution::coverage;
 use crate::execution::disk_use::discount_bypassed_disks;
@@ -68,7 +69,6 @@ use crate::execution::resources::shortage;
 use crate::execution::run_info::{RunInfo, fingerprint, resolved, table};
 use crate::execution::schedule::nemesis_of;
 use crate::execution::stalled_election::{ElectionWatch, election_timeout};
-use crate::folder::Folder;
 use crate::paths::is_file;
 use crate::settings::layout::LeaderSource;
 
@@ -80,7 +80,7 @@ const TICK: Duration = Duration::from_millis(200);
 /// A run in progress.
 pub(crate) struct Run {
     plan: Plan,
-    folder: Folder,
+    directory: RealRunDirectory,
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
     /// The check that runs alongside the clients, and ends the run early if it finds a violation.
@@ -97,7 +97,7 @@ pub(crate) struct Run {
 impl Run {
     pub(crate) fn new(
         plan: Plan,
-        folder: Folder,
+        directory: RealRunDirectory,
         cleanup: Cleanup,
         progress: Arc<dyn Progress>,
         cancel: CancellationToken,
@@ -107,7 +107,7 @@ impl Run {
         let online = OnlineCheck::new(cancel.child_token());
         Run {
             plan,
-            folder,
+            directory,
             progress,
             cancel,
             online,
@@ -124,13 +124,13 @@ impl Run {
     pub(crate) async fn run_phases(mut self) -> Result<Outcome, Error> {
         self.warn_of_settings();
         let mut info = RunInfo::default();
-        info.write(&self.plan, &self.folder)?;
+        info.write(&self.plan, &self.directory)?;
 
         // Start the nodes, and create what clients need.
         self.progress.phase(Phase::Starting);
         let began = Instant::now();
         let mut cluster = tokio::select! {
-            started = Cluster::start_for_run(&self.plan, &self.folder, &self.cleanup) => Some(started?),
+            started = Cluster::start_for_run(&self.plan, &self.directory, &self.cleanup) => Some(started?),
             () = self.cancel.cancelled() => None,
         };
         if let Some(cluster) = &mut cluster {
@@ -139,10 +139,10 @@ impl Run {
         self.record.details.startup_s = began.elapsed().as_secs_f64();
 
         // Run clients and faults. A run that is interrupted before that still gets a history, which is empty.
-        let recorder = Recorder::new(self.folder.create_file("history.jsonl")?);
+        let recorder = Recorder::new(self.directory.create_file("history.jsonl")?);
         let recorder = Arc::new(recorder.redacting(&self.plan.layout.secrets));
         let mut ops = ops_of(&self.plan, &recorder)?;
-        ops.rely_on_file(self.folder.file("history.jsonl"));
+        ops.rely_on_file(self.directory.file("history.jsonl"));
         if let Some(cluster) = cluster {
             Box::pin(self.run_on_cluster(cluster, &mut *ops, &recorder, &mut info)).await?;
         } else {
@@ -198,9 +198,9 @@ impl Run {
         for deadline in invariants.iter_mut().filter_map(|invariant| invariant.eventually.as_mut()) {
             *deadline = deadline.saturating_add(self.plan.checks.catch_up_time);
         }
-        self.invariants = Evaluation::new(invariants, layout, self.folder.file("history.jsonl"));
+        self.invariants = Evaluation::new(invariants, layout, self.directory.file("history.jsonl"));
         info.nodes = table(cluster);
-        info.write(&self.plan, &self.folder)?;
+        info.write(&self.plan, &self.directory)?;
         cluster.record_custom_faults_in(&self.cleanup);
 
         let cancel = self.cancel.clone();
@@ -278,7 +278,7 @@ impl Run {
     /// Removes the clients' test data, and stops the nodes. The error describes what could not be removed.
     async fn stop(&self, cluster: &mut Cluster) -> Result<(), String> {
         self.progress.phase(Phase::Stopping);
-        let cleaned = cluster.clean_up(self.folder.path()).await;
+        let cleaned = cluster.clean_up(self.directory.path()).await;
         block_in_place(|| cluster.stop());
         cleaned
     }
@@ -358,7 +358,7 @@ impl Run {
         self.record.details.left = self.cleanup.finish().await;
         self.record.details.notes.append(&mut cluster.closing_notes);
         info.binary = binary.await.expect("reading a file does not panic");
-        info.write(&self.plan, &self.folder)
+        info.write(&self.plan, &self.directory)
     }
 
     /// The name of the op with which clients log in.
@@ -448,7 +448,7 @@ impl Run {
             nemesis: nemesis_of(&self.plan, limit),
             cluster,
             recorder: Arc::clone(recorder),
-            folder: self.folder.clone(),
+            directory: self.directory.clone(),
             leader: observer.leader.clone(),
             progress: Arc::clone(&self.progress),
             active_faults: faults_sender,
@@ -474,7 +474,7 @@ impl Run {
             end = drive.run_beside_faults(deadline, follows_system, self.online.ending()) => driven = end,
             // The nemesis ends early only if it fails, or if a crash has decided the verdict.
             ended = &mut nemesis => failed = Some(ended),
-            lack = shortage(self.folder.file("history.jsonl")) => self.note_shortage(lack, recorder),
+            lack = shortage(self.directory.file("history.jsonl")) => self.note_shortage(lack, recorder),
         }
         let lasted = recorder.time().since(Time::default());
         self.ending.lasted = lasted;

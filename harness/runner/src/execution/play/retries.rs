@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 
 use super::{Played, Player};
 use crate::cluster::plan::Plan;
+use crate::directory::RealRunDirectory;
 use crate::execution::required_faults::RequiredFault;
 use crate::execution::schedule::spare_steps;
-use crate::folder::Folder;
 
 /// The maximum number of retries for each required fault.
 const MAX_RETRIES: usize = 3;
@@ -96,7 +96,7 @@ impl Retries {
 
     /// Adds the number of retries for each kind of fault to the `text` of the run's case and saves it, so
     /// that a replay injects the same faults.
-    pub(crate) fn save_in_case(&self, text: &mut String, folder: &Folder) {
+    pub(crate) fn save_in_case(&self, text: &mut String, directory: &RealRunDirectory) {
         let mut counts = BTreeMap::new();
         for candidate in self.candidates.iter().filter(|candidate| candidate.retries > 0) {
             if let Some(name) = candidate.required.name() {
@@ -109,7 +109,7 @@ impl Retries {
             case.insert("retries".to_owned(), json!(counts));
             *text = format!("{:#}\n", Value::Object(case));
             // The verdict doesn't depend on this file.
-            if let Err(error) = folder.write("case.json", &*text) {
+            if let Err(error) = directory.write("case.json", &*text) {
                 tracing::warn!("{error}");
             }
         }

@@ -65,25 +65,25 @@ fn results_after(change: impl FnOnce(&mut Scenario)) -> RealRun {
     let Scenario { mut plan, record, ending, checked, printed, patterns, can_check_durability } = scenario;
 
     let out = tempfile::tempdir().unwrap();
-    let folder = Folder::named(out.path(), "group", "run").unwrap();
-    let stdout = Arc::new(Transcript::new(&folder.node(NodeId(1)).unwrap().join("stdout")));
+    let directory = RealRunDirectory::named(out.path(), "group", "run").unwrap();
+    let stdout = Arc::new(Transcript::new(&directory.node(NodeId(1)).unwrap().join("stdout")));
     stdout.append(Instant::now(), printed.as_bytes());
     let output = [Growth::new(NodeId(1), stdout)];
-    let recorder = Arc::new(Recorder::new(folder.create_file("history.jsonl").unwrap()));
+    let recorder = Arc::new(Recorder::new(directory.create_file("history.jsonl").unwrap()));
     plan.layout.can_check_durability = can_check_durability;
     plan.layout.output_patterns.extend(patterns.map(|patterns| (NodeId(1), parse_patterns(patterns))));
     let outcome = Outcome { recorder, record, ending, checked };
-    let record = conclude(outcome, &output, &plan, &folder, None, Commands::default()).unwrap();
+    let record = conclude(outcome, &output, &plan, &directory, None, Commands::default()).unwrap();
 
     // In every scenario, the record on disk must agree with the returned record.
-    assert_eq!(json!(Observed::read(folder.path()).unwrap()), json!(record));
+    assert_eq!(json!(Observed::read(directory.path()).unwrap()), json!(record));
     record
 }
 
 fn parse_patterns(key: &str) -> OutputPatterns {
     let text = format!("protocol = 'command'\nstart = ['db']\nclient = ['client']\n{key}");
     let context = ParseContext::new(Vec::new(), Vec::new(), Default::default);
-    system_file::parse(&text, &Files::Folder("db".into()), &context).unwrap().roles[0].output.clone()
+    system_file::parse(&text, &Files::Directory("db".into()), &context).unwrap().roles[0].output.clone()
 }
 
 #[track_caller]

@@ -11,7 +11,7 @@ use crate::systems::load;
 fn described(project: Project, text: &str) -> (Description, Services) {
     let services = project.long_running().map(|service| (service.name.clone(), service.replicas)).collect();
     let context = load::context().with_services(services);
-    let mut file = system_file::parse(text, &Files::Folder("/shop".into()), &context).unwrap();
+    let mut file = system_file::parse(text, &Files::Directory("/shop".into()), &context).unwrap();
     let services = Services::complete(&mut file, Arc::new(project)).unwrap();
     (file, services)
 }

@@ -24,11 +24,11 @@ pub(super) fn write_files(
 ) -> Result<(), Error> {
     for files in &roster.files {
         if let Files::BuiltIn { name, .. } = files
-            && files.needs_folder()
+            && files.needs_directory()
         {
             let entry = catalogue::find(name).expect("built-in files are from the catalog");
-            let folder = files.folder(map.run_folder());
-            entry.unpack(&folder).map_err(Error::file(&folder))?;
+            let directory = files.directory(map.run_directory());
+            entry.unpack(&directory).map_err(Error::file(&directory))?;
         }
     }
     for (node, launcher) in launchers {
@@ -38,10 +38,10 @@ pub(super) fn write_files(
             let role = if name.is_empty() { Some(own_role) } else { named };
             role.iter().flat_map(|role| role.nodes.iter().map(|node| own_values(role, *node, map))).collect()
         };
-        let folder = config_directory(&map.nodes[node]);
+        let directory = config_directory(&map.nodes[node]);
         for template in &own_role.spec.templates {
-            fs::create_dir_all(&folder).map_err(Error::file(&folder))?;
-            let path = folder.join(&template.name);
+            fs::create_dir_all(&directory).map_err(Error::file(&directory))?;
+            let path = directory.join(&template.name);
             fs::write(&path, template.fill(&launcher.values, nodes_of)).map_err(Error::file(&path))?;
         }
     }
@@ -81,7 +81,7 @@ pub(super) fn custom_fault(
 ) -> (String, CustomFault) {
     let of_node = |(node, launcher): (&NodeId, &Launcher)| {
         let launch = |key: &str, command: &CommandLine| {
-            let output = map.nodes[node].folder.join(format!("{name}.{key}"));
+            let output = map.nodes[node].directory.join(format!("{name}.{key}"));
             Launch { stdout: output.clone(), stderr: output, ..launcher.launch(command) }
         };
         (*node, spec.commands.map(launch))
@@ -108,7 +108,7 @@ pub(super) fn maintenance(
             {
                 launch.environment.push(("PATH".into(), Some(path)));
             }
-            launch.stdout = map.nodes[node].folder.join(format!("maintenance.{name}"));
+            launch.stdout = map.nodes[node].directory.join(format!("maintenance.{name}"));
             launch.stderr.clone_from(&launch.stdout);
             commands.insert((*node, name.clone()), with_environment(launch, role, launcher));
         }

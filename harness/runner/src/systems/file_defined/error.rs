@@ -67,8 +67,8 @@ pub(super) enum ConfigError {
     // Missing programs.
     #[error("{name} is not installed: {install}")]
     NotInstalled { name: String, install: String },
-    #[error("program {program} not found in {}", folder.display())]
-    NotInDirectory { program: String, folder: PathBuf },
+    #[error("program {program} not found in {}", directory.display())]
+    NotInDirectory { program: String, directory: PathBuf },
     #[error("program {program} not found in PATH")]
     NotInPath { program: String },
 }

@@ -26,27 +26,30 @@ impl SearchPath {
         SearchPath { added: patterns.iter().flat_map(|pattern| matching_directories(pattern)).collect() }
     }
 
-    fn folders(&self) -> Vec<PathBuf> {
+    fn directories(&self) -> Vec<PathBuf> {
         let path = env::var_os("PATH").unwrap_or_default();
         env::split_paths(&path).chain(self.added.iter().cloned()).collect()
     }
 
     /// The value for `PATH`, if the file adds to it.
     pub(super) fn variable(&self) -> Option<OsString> {
-        if self.added.is_empty() { None } else { env::join_paths(self.folders()).ok() }
+        if self.added.is_empty() { None } else { env::join_paths(self.directories()).ok() }
     }
 
     /// Returns a value for `PATH` that ends with the directory of this program.
     pub(super) fn variable_with_siblings_of(&self, program: &Path) -> Option<OsString> {
         let directory = program.parent().filter(|directory| directory.is_absolute())?;
-        env::join_paths(self.folders().iter().map(PathBuf::as_path).chain([directory])).ok()
+        env::join_paths(self.directories().iter().map(PathBuf::as_path).chain([directory])).ok()
     }
 
     /// Returns the path of a program in the search path. Returns `None` if it is missing, or if `name`
     /// contains a directory.
     pub(super) fn find(&self, name: &Path) -> Option<PathBuf> {
         let is_bare = name.components().count() == 1;
-        self.folders().iter().map(|folder| folder.join(name)).find(|path| is_bare && is_program(path))
+        self.directories()
+            .iter()
+            .map(|directory| directory.join(name))
+            .find(|path| is_bare && is_program(path))
     }
 
     fn has(&self, program: &str) -> bool {
@@ -66,8 +69,8 @@ impl SearchPath {
         command.args(&check.words[1..]);
         // Run the check in the system file's directory. A catalog system has no directory yet, because its
         // files are only unpacked when a run begins.
-        if let Files::Folder(folder) = &check.files {
-            command.current_dir(folder);
+        if let Files::Directory(directory) = &check.files {
+            command.current_dir(directory);
         }
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         command.envs(self.variable().map(|path| ("PATH", path)));
@@ -87,8 +90,8 @@ impl SearchPath {
         match &command.files {
             // Skip a program name with a placeholder, because it isn't resolved until the node starts.
             _ if program.contains('{') => Ok(()),
-            Files::Folder(folder) if is_path && !folder.join(program).exists() => {
-                Err(ConfigError::NotInDirectory { program: program.clone(), folder: folder.clone() })
+            Files::Directory(directory) if is_path && !directory.join(program).exists() => {
+                Err(ConfigError::NotInDirectory { program: program.clone(), directory: directory.clone() })
             }
             _ if !is_path && !self.has(program) => Err(ConfigError::NotInPath { program: program.clone() }),
             _ => Ok(()),
@@ -105,8 +108,8 @@ fn matching_directories(pattern: &str) -> Vec<PathBuf> {
     let mut versions: Vec<String> =
         names.filter_map(|name| Some(name.strip_prefix(prefix)?.to_owned())).collect();
     versions.sort_by_key(|version| std::cmp::Reverse(numbers_in(version)));
-    let folders = versions.iter().map(|version| PathBuf::from(format!("{before}{version}{after}")));
-    folders.filter(|folder| folder.is_dir()).collect()
+    let directories = versions.iter().map(|version| PathBuf::from(format!("{before}{version}{after}")));
+    directories.filter(|directory| directory.is_dir()).collect()
 }
 
 fn numbers_in(version: &str) -> Vec<u64> {
@@ -120,10 +123,10 @@ mod tests {
     #[test]
     fn pattern_prefers_the_highest_version() {
         let root = tempfile::tempdir().unwrap();
-        for folder in ["pg-9.6/bin", "pg-15/bin", "pg-16", "other/bin"] {
-            fs::create_dir_all(root.path().join(folder)).unwrap();
+        for directory in ["pg-9.6/bin", "pg-15/bin", "pg-16", "other/bin"] {
+            fs::create_dir_all(root.path().join(directory)).unwrap();
         }
         let found = matching_directories(&format!("{}/pg-*/bin", root.path().display()));
-        assert_eq!(found, ["pg-15/bin", "pg-9.6/bin"].map(|folder| root.path().join(folder)));
+        assert_eq!(found, ["pg-15/bin", "pg-9.6/bin"].map(|directory| root.path().join(directory)));
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn of_cluster(
     };
     let bind = |(InvariantSpec { name, rule, eventually, .. }, number): (&InvariantSpec, usize)| {
         let launch = |command: &CommandLine| {
-            let output = |stream| map.run_folder().join(format!("invariant-{number}.{stream}"));
+            let output = |stream| map.run_directory().join(format!("invariant-{number}.{stream}"));
             Launch { stdout: output("stdout"), stderr: output("stderr"), ..launcher.launch(command) }
         };
         let subject = match rule {

@@ -22,7 +22,7 @@ use crate::cluster::plan::Plan;
 pub(super) struct Launcher {
     pub(super) values: Placeholders,
     pub(super) search_path: SearchPath,
-    run_folder: PathBuf,
+    run_directory: PathBuf,
     proxy: Option<SocketAddr>,
 }
 
@@ -40,7 +40,7 @@ impl Launcher {
         let endpoints = &map.nodes[&node];
         let advertised = map.advertised(node);
         let search_path = SearchPath::with(&roster.path);
-        let run_folder = map.run_folder().to_owned();
+        let run_directory = map.run_directory().to_owned();
 
         // The placeholders of the node itself, and of its role.
         let mut values = own_values(role, node, map);
@@ -57,7 +57,7 @@ impl Launcher {
         values.set("has-clients", if has_clients { "yes" } else { "no" });
         values.set("data", endpoints.data().display());
         values.set("config", config_directory(endpoints).display());
-        values.set("history", run_folder.join("history.jsonl").display());
+        values.set("history", run_directory.join("history.jsonl").display());
         values.set("workload", &plan.workload);
         values.set("program", role.program(&search_path).unwrap_or_default().display());
         values.set("first", address_of(role, role.first(), map).name);
@@ -83,7 +83,7 @@ impl Launcher {
         for (name, value) in options {
             values.set(&name, value);
         }
-        Launcher { values, search_path, run_folder, proxy }
+        Launcher { values, search_path, run_directory, proxy }
     }
 
     /// Adapts the launcher for a client program, which must connect to an external node through its proxy.
@@ -97,7 +97,7 @@ impl Launcher {
     /// Fills in a command's placeholders and environment. A relative program path is resolved against the
     /// directory of the system file.
     pub(super) fn launch(&self, command: &CommandLine) -> Launch {
-        let folder = command.files.folder(&self.run_folder);
+        let directory = command.files.directory(&self.run_directory);
         let mut words = command.words.iter().map(|word| self.values.fill(word));
         let program = PathBuf::from(words.next().expect("a command has a program"));
         let is_path = program.components().count() > 1;
@@ -105,12 +105,12 @@ impl Launcher {
         let path = self.search_path.variable().map(|path| (OsString::from("PATH"), Some(path)));
         Launch {
             program: if is_path {
-                folder.join(program.strip_prefix(".").unwrap_or(&program))
+                directory.join(program.strip_prefix(".").unwrap_or(&program))
             } else {
                 program
             },
             arguments: words.map(Into::into).collect(),
-            folder: command.files.needs_folder().then_some(folder),
+            directory: command.files.needs_directory().then_some(directory),
             environment: variables.chain(path).collect(),
             ..Launch::default()
         }
@@ -197,5 +197,5 @@ fn address_of(role: &Role, node: NodeId, map: &ClusterMap) -> Host {
 /// Returns the directory for a node's rendered templates. It is separate from the data directory, which some
 /// programs require to be empty.
 pub(super) fn config_directory(endpoints: &Endpoints) -> PathBuf {
-    endpoints.folder.join("config")
+    endpoints.directory.join("config")
 }

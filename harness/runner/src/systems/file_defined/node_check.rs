@@ -41,7 +41,7 @@ impl NodeCheck {
         endpoints: &Endpoints,
         programs: &Programs,
     ) -> NodeCheck {
-        let output = endpoints.folder.join(name);
+        let output = endpoints.directory.join(name);
         match check {
             Check::Tcp => NodeCheck::Tcp(endpoints.client),
             Check::Http { url, contains, .. } => {

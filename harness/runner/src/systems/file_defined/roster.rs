@@ -108,9 +108,11 @@ impl Role {
         let path = match (&self.program, Path::new(self.program_name()?)) {
             // Resolve a bare `--bin` name. For a user's system file, look in the current directory first. For
             // a catalog system, look in `PATH` first.
-            (Some(given), _) if is_program(given) && matches!(start.files, Files::Folder(_)) => given.clone(),
+            (Some(given), _) if is_program(given) && matches!(start.files, Files::Directory(_)) => {
+                given.clone()
+            }
             (Some(given), _) => search_path.find(given).unwrap_or_else(|| given.clone()),
-            (None, name) if name.components().count() > 1 => start.files.folder("".as_ref()).join(name),
+            (None, name) if name.components().count() > 1 => start.files.directory("".as_ref()).join(name),
             (None, name) => match search_path.find(name) {
                 Some(path) => path,
                 None => return Some(name.to_owned()),
@@ -205,7 +207,7 @@ impl Roster {
             return self.include(spec, &entry.description(), settings, depth);
         }
         if is_file(name) {
-            let path = files.folder("".as_ref()).join(name);
+            let path = files.directory("".as_ref()).join(name);
             let file = load::read(&path).map_err(|error| ConfigError::Unreadable(Box::new(error)))?;
             return self.include(spec, &file, settings, depth);
         }
@@ -290,7 +292,7 @@ impl Roster {
         let Role { spec, aliases, login, login_before_setup, .. } = &mut inner.roles[inner.client_role];
         // Decide whether the role can serve clients before `setup` runs. A catalog system can, unless `outer`
         // changes how it starts. A user's system may need `setup` first, for example to form a cluster.
-        let is_built_in = !matches!(file.files, Files::Folder(_));
+        let is_built_in = !matches!(file.files, Files::Directory(_));
         if outer.ready.is_some() || !outer.set.is_empty() {
             *login_before_setup = None;
         } else if is_built_in && spec.setup.is_none() && login_before_setup.is_none() {
@@ -476,7 +478,7 @@ mod tests {
         set: &[(&str, &str)],
         lookup: &Lookup,
     ) -> Result<Roster, ConfigError> {
-        let file = load::parse(text, &Files::Folder("/app".into())).unwrap();
+        let file = load::parse(text, &Files::Directory("/app".into())).unwrap();
         Roster::new(&file, nodes, &settings(set), lookup)
     }
 

@@ -32,7 +32,7 @@ pub(super) fn of_file(
         name: file.name.clone(),
         source,
         description: file.about.clone(),
-        origin: if matches!(file.files, Files::Folder(_)) { Origin::User } else { Origin::Catalog },
+        origin: if matches!(file.files, Files::Directory(_)) { Origin::User } else { Origin::Catalog },
         missing_feature: missing_feature.or_else(|| missing_feature_of_roles(file)),
         needs_full_build: false,
         faults: faults.by_default,

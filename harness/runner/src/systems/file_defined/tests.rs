@@ -10,13 +10,13 @@ use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::testing::plan;
 
 /// Returns the addresses for one node, or for two nodes with a proxy each.
-fn map(nodes: u16, run_folder: &Path) -> ClusterMap {
+fn map(nodes: u16, run_directory: &Path) -> ClusterMap {
     let address = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
     let endpoints = |node: NodeId| Endpoints {
         client: address(1000 + node.0),
         peer: address(2000 + node.0),
         metrics: address(3000 + node.0),
-        folder: run_folder.join(format!("nodes/{node}")),
+        directory: run_directory.join(format!("nodes/{node}")),
     };
     let links = [(1, 2), (2, 1)].map(|(from, to)| Link::new(NodeId(from), NodeId(to)));
     ClusterMap {
@@ -37,7 +37,7 @@ fn etcd_member_is_known_by_its_proxy_and_listens_elsewhere() {
     plan.system.commands(&map, &plan).unwrap();
     let launch = plan.system.launch(NodeId(1), &map, &plan);
 
-    assert_eq!((launch.program.as_path(), launch.folder), (Path::new("/opt/etcd"), None));
+    assert_eq!((launch.program.as_path(), launch.directory), (Path::new("/opt/etcd"), None));
     let arguments = itertools::join(launch.arguments.iter().map(|argument| argument.display()), " ");
     assert_eq!(
         arguments.replace(run.path().to_str().unwrap(), "run"),
@@ -59,6 +59,6 @@ fn start_script_is_written_before_a_node_starts() {
         plan.system.commands(&map, &plan).unwrap();
         let launch = plan.system.launch(NodeId(1), &map, &plan);
 
-        assert!(launch.folder.unwrap().join(&launch.arguments[0]).is_file(), "{name}");
+        assert!(launch.directory.unwrap().join(&launch.arguments[0]).is_file(), "{name}");
     }
 }

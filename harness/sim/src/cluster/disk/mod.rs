@@ -61,7 +61,7 @@ pub enum Failing {
     /// A sync of a file.
     File,
     /// A directory sync, or creating, renaming or removing a file.
-    Folder,
+    Directory,
 }
 
 /// The data that a power cut lost, relative to what the process could see before.

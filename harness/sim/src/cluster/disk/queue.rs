@@ -13,7 +13,7 @@ use wal::{FileId, Ticket};
 /// request order, but changes in different lanes may be reordered.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Lane {
-    Folder,
+    Directory,
     File(FileId),
 }
 
@@ -21,7 +21,7 @@ impl Lane {
     pub(super) fn of(change: &Change) -> Lane {
         match change {
             Change::Edit(file, _) | Change::Sync(file) => Lane::File(*file),
-            Change::Rename(..) | Change::Remove(_) | Change::SyncDir => Lane::Folder,
+            Change::Rename(..) | Change::Remove(_) | Change::SyncDir => Lane::Directory,
         }
     }
 }

@@ -90,7 +90,7 @@ const POWER: Failure = Failure(io::ErrorKind::Other, "the power is gone");
 const DEAD: Failure = Failure(io::ErrorKind::Other, "this change died with its process");
 const FULL: Failure = Failure(io::ErrorKind::StorageFull, "no space left on the simulated disk");
 const SYNC: Failure = Failure(io::ErrorKind::Other, "input/output error of the simulated disk");
-const FOLDER: Failure = Failure(io::ErrorKind::Other, "input/output error of the simulated folder");
+const DIRECTORY: Failure = Failure(io::ErrorKind::Other, "input/output error of the simulated folder");
 const NO_FILE: Failure = Failure(io::ErrorKind::NotFound, "no such file on the simulated disk");
 
 impl State {
@@ -129,9 +129,9 @@ impl State {
             self.closed.retain(|closed| *closed != file);
             return Ok(file);
         }
-        if self.faults.fails(Failing::Folder) {
+        if self.faults.fails(Failing::Directory) {
             self.rejected += 1;
-            return Err(FOLDER.into());
+            return Err(DIRECTORY.into());
         }
         self.last_file += 1;
         let file = FileId(self.last_file);
@@ -237,12 +237,12 @@ impl State {
                 self.file_mut(file).fail_sync();
                 return Err(SYNC);
             }
-            Change::SyncDir if self.faults.fails(Failing::Folder) => {
+            Change::SyncDir if self.faults.fails(Failing::Directory) => {
                 self.names.fail_sync();
-                return Err(FOLDER);
+                return Err(DIRECTORY);
             }
-            Change::Rename(..) | Change::Remove(_) if self.faults.fails(Failing::Folder) => {
-                return Err(FOLDER);
+            Change::Rename(..) | Change::Remove(_) if self.faults.fails(Failing::Directory) => {
+                return Err(DIRECTORY);
             }
             Change::Sync(file) => self.file_mut(file).sync(),
             Change::SyncDir => {

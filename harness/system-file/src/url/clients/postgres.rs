@@ -75,7 +75,7 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
             return Err(Problem::HostAddressDiffers);
         }
     }
-    let packaged = environment.in_root(PACKAGED_SOCKETS).filter(|folder| folder.is_dir());
+    let packaged = environment.in_root(PACKAGED_SOCKETS).filter(|directory| directory.is_dir());
     let sockets = packaged.unwrap_or_else(|| "/tmp".into()).to_string_lossy().into_owned();
     settings.fill_list(Key::Host, &sockets);
     settings.fill_list(Key::Port, "5432");

@@ -8,7 +8,7 @@ use wal::MemoryDisk;
 use super::{DrivenNode, STREAMS, open, read};
 
 /// Builds a data directory with a snapshot that refers to two event files, followed by more log entries.
-fn folder() -> (MemoryDisk, View) {
+fn directory() -> (MemoryDisk, View) {
     let disk = MemoryDisk::new();
     let mut driven = DrivenNode::new(&disk, usize::MAX);
     driven.append(0..27);
@@ -21,7 +21,7 @@ fn folder() -> (MemoryDisk, View) {
 
 #[test]
 fn flipped_bit_never_shortens_or_changes_a_stream() {
-    let (disk, all) = folder();
+    let (disk, all) = directory();
     let sources: Vec<Source> =
         STREAMS.map(|name| Source::Stream(name.into())).into_iter().chain([Source::All]).collect();
     let sound: Vec<_> = sources

@@ -15,7 +15,7 @@ impl Running {
         let is_snapshot = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "snap");
         let has_switch = || {
             let mut snapshots =
-                files_with(&self.folder.path().join("data"), r#""is_enabled":true"#).into_iter();
+                files_with(&self.directory.path().join("data"), r#""is_enabled":true"#).into_iter();
             snapshots.any(|path| is_snapshot(&path))
         };
         poll(has_switch, |found| *found);
@@ -54,7 +54,7 @@ async fn ignored_password_is_logged_once_and_formats_stay_old() {
 
     // The snapshot must still use format version 2. In a backup, the version byte follows the header line and
     // a four-byte length.
-    let backup = server.folder.path().join("backup");
+    let backup = server.directory.path().join("backup");
     assert!(server.run_as("admin", &format!("backup {}", backup.display())).status.success());
     let state = std::fs::read(backup.join("state")).unwrap();
     assert_eq!(state["event-store backup 1\n".len() + 4], 2);
@@ -72,7 +72,7 @@ async fn users_survive_a_restore_and_no_file_has_a_password() {
     assert!(!format!("{failed:?}").contains(PASSWORD_PREFIX));
     server.until_logged("a login failed");
 
-    let backup = server.folder.path().join("backup");
+    let backup = server.directory.path().join("backup");
     assert!(server.run_as("admin", &format!("backup {}", backup.display())).status.success());
     let restored = start_restored(&backup, &[], &[]);
     let shop = restored.user("shop");
@@ -83,7 +83,7 @@ async fn users_survive_a_restore_and_no_file_has_a_password() {
 
     // Search the logs, the data directories and the backup. They contain bcrypt hashes, but no plaintext
     // password.
-    for directory in [server.folder.path(), restored.folder.path()] {
+    for directory in [server.directory.path(), restored.directory.path()] {
         assert!(!files_with(directory, "$2b$").is_empty(), "the search finds the hashes");
         assert_eq!(files_with(directory, PASSWORD_PREFIX), [] as [PathBuf; 0]);
     }
@@ -112,7 +112,7 @@ async fn each_reset_is_applied_once() {
     server.login("admin", &password("first")).wait_until_served().await;
     server.until_logged("--reset-admin-password has set the password");
     server.process.kill().unwrap();
-    std::fs::write(server.folder.path().join("stderr"), "").unwrap();
+    std::fs::write(server.directory.path().join("stderr"), "").unwrap();
     server.start_again(&reset(&second));
     server.login("admin", &password("second")).wait_until_served().await;
     server.until_logged("--reset-admin-password has set the password");
@@ -120,12 +120,12 @@ async fn each_reset_is_applied_once() {
     assert!(server.run(&format!("{change} --user admin --password-file {second}"), "").status.success());
 
     // A restored node has nothing but the replicated state, like another member.
-    let backup = server.folder.path().join("backup");
+    let backup = server.directory.path().join("backup");
     assert!(server.run_as("admin", &format!("backup {}", backup.display())).status.success());
     for file in [&first, &second] {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(restore(&backup, &folder).status.success());
-        let restored = Running::start_in(folder, &reset(file));
+        let directory = tempfile::tempdir().unwrap();
+        assert!(restore(&backup, &directory).status.success());
+        let restored = Running::start_in(directory, &reset(file));
         restored.until_logged("--reset-admin-password was already applied");
         restored.user("admin").read("orders").await.unwrap();
     }

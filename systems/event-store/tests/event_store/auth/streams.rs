@@ -318,7 +318,7 @@ async fn projection_state_and_output_need_their_own_permissions() {
     let (server, admin, shop) = shop().await;
     // Even with access to all ordinary streams, a projection must not reveal `order-vip`.
     admin.append("$settings", r#"{"$userStreamAcl": {"$r": "$all", "$w": "$all"}}"#).await.unwrap();
-    let definition = server.folder.path().join("counts.toml");
+    let definition = server.directory.path().join("counts.toml");
     let rule = "type = 'Tested'\ncount = 'events'\nemit = { type = 'Counted' }";
     std::fs::write(&definition, format!("name = 'counts'\nemit_from = 'start'\n[[rule]]\n{rule}")).unwrap();
     let create = format!("projection create {}", definition.display());

@@ -84,7 +84,7 @@ async fn power_failure_leaves_a_complete_backup_or_none() {
         append(&mut client, stream, vec![event(id, &"1".repeat(6000))]).await.unwrap();
     }
     tombstone(&mut client, "deleted").await;
-    let old = server.folder.path().join("old");
+    let old = server.directory.path().join("old");
     assert!(back_up(&server, &old).status.success());
 
     // After a crash, the new backup must restore and verify. The restore may only fail if the `state` file is
@@ -97,7 +97,7 @@ async fn power_failure_leaves_a_complete_backup_or_none() {
         fi"#;
     for model in ["journal", "posix"] {
         let mut command = Command::new(&harness);
-        command.current_dir(&server.folder).env("PROGRAM", PROGRAM);
+        command.current_dir(&server.directory).env("PROGRAM", PROGRAM);
         command.args([
             "crash",
             "--crash-model",

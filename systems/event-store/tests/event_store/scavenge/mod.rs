@@ -60,7 +60,7 @@ async fn connect_to_leader(nodes: &[Running], stream: &str) -> Consumer {
 async fn erase_marker(megabytes: u64, flags: &[&str], node_count: usize) {
     let mut old = Running::start_with(flags);
     let mut client = old.client().await;
-    let directory = old.folder.path().to_owned();
+    let directory = old.directory.path().to_owned();
     old.create(NAMES);
 
     // Let a consumer group acknowledge one event, so that the events to be erased come right after its
@@ -112,8 +112,8 @@ async fn erase_marker(megabytes: u64, flags: &[&str], node_count: usize) {
     let before = disk_usage(&directory.join("data"));
     for node in &mut nodes {
         node.process.kill().unwrap();
-        assert!(!has_marker(node.folder.path()));
-        let after = disk_usage(&node.folder.path().join("data"));
+        assert!(!has_marker(node.directory.path()));
+        let after = disk_usage(&node.directory.path().join("data"));
         assert!(10 * after <= before, "a node only shrank from {before} to {after} bytes");
     }
 }
@@ -135,11 +135,11 @@ async fn peak_memory(megabytes: u64) -> u64 {
     fill(&server, "kept", megabytes / 2).await;
     fill(&server, "deleted", megabytes / 2).await;
     tombstone(&mut server.client().await, "deleted").await;
-    assert!(back_up(&server, &server.folder.path().join("old")).status.success());
+    assert!(back_up(&server, &server.directory.path().join("old")).status.success());
     server.process.kill().unwrap();
 
     let mut command = Command::new(PROGRAM);
-    command.current_dir(server.folder.path()).args(["scavenge", "old", "new"]).stdout(Stdio::null());
+    command.current_dir(server.directory.path()).args(["scavenge", "old", "new"]).stdout(Stdio::null());
     let mut child = command.spawn().unwrap();
     // Poll the peak memory (`VmHWM`), because `/proc` only reports it while the process is running.
     let mut peak = 0;
@@ -193,7 +193,7 @@ async fn start_scavenge_names_the_command() {
 async fn commands_match_their_transcript_and_leave_the_input_unchanged() {
     let server = Running::start();
     let mut client = server.client().await;
-    let directory = server.folder.path();
+    let directory = server.directory.path();
     server.create(NAMES);
     server.create("name = 'orders'\n[[rule]]\nstream = 'order-*'\ncount = 'events'");
     server.create("name = 'mails'\n[[rule]]\nstream = 'user-*'\nemit.type = 'due'");

@@ -9,7 +9,7 @@ use itertools::Itertools as _;
 use nemesis::{NodeId, Role};
 use report::words::quote;
 use runner::Disk;
-use runner::folder::RunSetup;
+use runner::directory::RunSetup;
 
 use super::{BugReport, Markdown, Readme};
 use crate::fault_sentences::and_list;

@@ -90,7 +90,7 @@ pub(super) enum Phase {
 
 impl Container {
     pub(super) fn new(
-        Opening { plan, folder, .. }: Opening<'_>,
+        Opening { plan, directory, .. }: Opening<'_>,
         prepared: &Prepared,
         host: &Host,
         name: String,
@@ -100,7 +100,7 @@ impl Container {
         let service = &deployment.project.services[&host.service];
         let image = prepared.images[&host.service].clone();
         let directory =
-            if service.is_one_shot { folder.one_shot(&host.name)? } else { folder.node(host.id)? };
+            if service.is_one_shot { directory.one_shot(&host.name)? } else { directory.node(host.id)? };
         Ok(Container {
             host: host.clone(),
             image,

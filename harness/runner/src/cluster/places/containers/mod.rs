@@ -74,21 +74,21 @@ struct ComposePlace {
 
 impl ComposePlace {
     fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
-        let Opening { plan, folder, cleanup } = run;
+        let Opening { plan, directory, cleanup } = run;
         let deployment = Arc::clone(plan.layout.containers.as_ref().expect("the run has containers"));
         let prepared =
             deployment.project.prepare(&plan.output.run_directories(), &deployment.known_images)?;
         let hosts = Hosts::assign(&deployment)?;
 
         // Start the holder containers first, because they own the network namespaces that the services join.
-        let stack = Stack::new(&prepared.engine, folder, cleanup)?;
-        let holders = stack.start_holders(&hosts.all, &deployment.project, folder)?;
+        let stack = Stack::new(&prepared.engine, directory, cleanup)?;
+        let holders = stack.start_holders(&hosts.all, &deployment.project, directory)?;
         let holder_ids = holders.iter().map(|holder| holder.id.clone()).collect_vec();
         stack.create_services(&deployment.project, prepared, &hosts.all, &holder_ids)?;
         let (held, sockets): (Vec<_>, Vec<_>) =
             holders.into_iter().map(|holder| (holder.host, holder.dns)).unzip();
         let network = Private::with_network(run, |settings| {
-            private_net::Network::open_held(held, hosts.clients, folder.path(), settings)
+            private_net::Network::open_held(held, hosts.clients, directory.path(), settings)
         })?;
 
         let has_had_fault = Arc::new(AtomicBool::new(false));
@@ -152,7 +152,7 @@ impl ComposePlace {
 }
 
 fn add_endpoints(
-    Opening { plan, folder, .. }: Opening<'_>,
+    Opening { plan, directory, .. }: Opening<'_>,
     deployment: &Deployment,
     containers: &BTreeMap<NodeId, Arc<Container>>,
     map: &mut ClusterMap,
@@ -167,7 +167,7 @@ fn add_endpoints(
             client: at(node, ports[node].client),
             peer: at(node, ports[node].peer),
             metrics: sentinel.unwrap_or(at(node, ports[node].metrics)),
-            folder: folder.node(*node)?,
+            directory: directory.node(*node)?,
         };
         map.nodes.insert(*node, endpoints);
     }

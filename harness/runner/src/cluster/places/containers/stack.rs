@@ -12,8 +12,8 @@ use super::model::{self, Model};
 use crate::cluster::cleanup::{Cleanup, Item};
 use crate::containers::removal::{self, Guard, LABEL};
 use crate::containers::{COPIES_DIRECTORY, ContainerError, Engine, FILES_VOLUME, Prepared, Project};
+use crate::directory::RealRunDirectory;
 use crate::error::Error;
-use crate::folder::Folder;
 
 /// The containers, volumes and image that a run has created. They are removed when this value is dropped.
 pub(super) struct Stack {
@@ -26,11 +26,15 @@ pub(super) struct Stack {
 }
 
 impl Stack {
-    pub(super) fn new(engine: &Engine, folder: &Folder, cleanup: Option<&Cleanup>) -> Result<Stack, Error> {
+    pub(super) fn new(
+        engine: &Engine,
+        directory: &RealRunDirectory,
+        cleanup: Option<&Cleanup>,
+    ) -> Result<Stack, Error> {
         // Start the guard that removes the run's containers before creating any, because the harness can be
         // killed at any time.
         let label = removal::new_label();
-        let guard = Guard::start(engine, &label, folder.path());
+        let guard = Guard::start(engine, &label, directory.path());
         let guard =
             guard.map_err(|source| Error::Machine { what: "the guard for the containers", source })?;
         let mut stack =
@@ -68,12 +72,13 @@ impl Stack {
         &self,
         hosts: &[Host],
         project: &Project,
-        folder: &Folder,
+        directory: &RealRunDirectory,
     ) -> Result<Vec<Holder>, Error> {
         let failed = ContainerError::engine("connect the containers to the harness's network");
         let holders = HolderImage::new(&self.engine, &self.empty_image, &self.label).and_then(|image| {
             thread::scope(|scope| {
-                let start = |host: &Host| image.start(host, &project.services[&host.service], folder.path());
+                let start =
+                    |host: &Host| image.start(host, &project.services[&host.service], directory.path());
                 let threads = hosts.iter().map(|host| scope.spawn(move || start(host))).collect_vec();
                 threads.into_iter().map(|thread| thread.join().expect("a start doesn't panic")).collect()
             })

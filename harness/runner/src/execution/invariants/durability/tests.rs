@@ -23,7 +23,7 @@ fn rule(keys: &str) -> Durability {
         [[invariant]]\nname = 'kept'\n{keys}"
     );
     let context = ParseContext::new(Vec::new(), Vec::new(), || unreachable!());
-    let mut file = system_file::parse(&text, &Files::Folder("/app".into()), &context).unwrap();
+    let mut file = system_file::parse(&text, &Files::Directory("/app".into()), &context).unwrap();
     let Rule::Durability(rule) = file.application.invariants.remove(0).rule else { unreachable!() };
     rule
 }

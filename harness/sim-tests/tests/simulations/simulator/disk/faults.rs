@@ -205,10 +205,10 @@ fn flipped_bit_is_durable_and_not_protected() {
 /// unaffected.
 #[test]
 fn directory_error_fails_only_one_directory_operation() {
-    let folder = |failing: &mut dyn FnMut(&mut SimDisk) -> std::io::Result<()>| {
+    let directory = |failing: &mut dyn FnMut(&mut SimDisk) -> std::io::Result<()>| {
         let mut disk = SimDisk::new(1);
         let file = put(&mut disk, "log", b"old");
-        disk.fail_next(Some(Failing::Folder));
+        disk.fail_next(Some(Failing::Directory));
         let sync = disk.sync(file);
         disk.wait(sync).unwrap();
         let error = failing(&mut disk).unwrap_err();
@@ -218,16 +218,16 @@ fn directory_error_fails_only_one_directory_operation() {
         assert_eq!(disk.image().into_keys().collect::<Vec<_>>(), ["log"], "nothing has changed");
         failing(&mut disk).unwrap();
     };
-    folder(&mut |disk| disk.open("new").map(drop));
-    folder(&mut |disk| {
+    directory(&mut |disk| disk.open("new").map(drop));
+    directory(&mut |disk| {
         let rename = disk.rename("log", "new");
         disk.wait(rename)
     });
-    folder(&mut |disk| {
+    directory(&mut |disk| {
         let remove = disk.remove("log");
         disk.wait(remove)
     });
-    folder(&mut |disk| {
+    directory(&mut |disk| {
         let sync = disk.sync_dir();
         disk.wait(sync)
     });
@@ -239,7 +239,7 @@ fn failed_directory_sync_loses_entries() {
         let mut disk = SimDisk::new(5);
         put(&mut disk, "log", b"old");
         disk.open("lost").unwrap();
-        disk.fail_next(Some(Failing::Folder));
+        disk.fail_next(Some(Failing::Directory));
         let failed = disk.sync_dir();
         assert!(disk.finish(begun(&disk)).is_err(), "{failed:?}");
         disk.open("kept").unwrap();

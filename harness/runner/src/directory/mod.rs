@@ -60,43 +60,48 @@ fn lossy_path<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Err
 
 /// The directory of one run.
 #[derive(Clone, Debug)]
-pub struct Folder {
-    inner: report::Folder,
+pub struct RealRunDirectory {
+    inner: report::RunDirectory,
     /// The directory that this one was copied from, if any. It still holds the nodes' data.
     origin: Option<PathBuf>,
     unwritten: Unwritten,
 }
 
-impl Folder {
+impl RealRunDirectory {
     /// Creates a directory for a run in `out/group`, and links `latest` to it.
-    pub(crate) fn create(out: &Path, group: &str, started: SystemTime, seed: u64) -> Result<Folder, Error> {
+    pub(crate) fn create(
+        out: &Path,
+        group: &str,
+        started: SystemTime,
+        seed: u64,
+    ) -> Result<RealRunDirectory, Error> {
         let name = format!("{}-{seed}", stamp(started));
-        Ok(Folder {
-            inner: report::Folder::begin_run(out, group, &name)?,
+        Ok(RealRunDirectory {
+            inner: report::RunDirectory::begin_run(out, group, &name)?,
             origin: None,
             unwritten: Unwritten::default(),
         })
     }
 
     /// Creates `out/group/name`, or `name.2` and so on if that exists, and links `latest` to it.
-    pub(crate) fn named(out: &Path, group: &str, name: &str) -> Result<Folder, Error> {
-        Ok(Folder {
-            inner: report::Folder::of_run(out, group, name)?,
+    pub(crate) fn named(out: &Path, group: &str, name: &str) -> Result<RealRunDirectory, Error> {
+        Ok(RealRunDirectory {
+            inner: report::RunDirectory::of_run(out, group, name)?,
             origin: None,
             unwritten: Unwritten::default(),
         })
     }
 
     /// Opens the directory of an earlier run.
-    pub(crate) fn open(path: &Path) -> Result<Folder, Error> {
-        let inner = report::Folder::open(path)?;
+    pub(crate) fn open(path: &Path) -> Result<RealRunDirectory, Error> {
+        let inner = report::RunDirectory::open(path)?;
         if !inner.file(RunSetup::FILE).exists() {
             return Err(Error::Plan(format!(
                 "{}: this is not a run directory, because it has no run.json",
                 inner.path().display()
             )));
         }
-        Ok(Folder { inner, origin: None, unwritten: Unwritten::default() })
+        Ok(RealRunDirectory { inner, origin: None, unwritten: Unwritten::default() })
     }
 
     /// Returns the path of the directory.
@@ -142,8 +147,8 @@ impl Folder {
         self.file(NODES).join(node.to_string())
     }
 
-    /// Returns the run directory that contains this node directory (see [`Folder::node`]), or `None` if the
-    /// path is not a node directory.
+    /// Returns the run directory that contains this node directory (see [`RealRunDirectory::node`]), or
+    /// `None` if the path is not a node directory.
     pub(crate) fn containing(node: &Path) -> Option<&Path> {
         node.parent().filter(|nodes| nodes.ends_with(NODES))?.parent()
     }
@@ -158,10 +163,10 @@ impl Folder {
     }
 
     /// Copies the files of another run directory into this one. Node data is large and usually discarded, so
-    /// it is only copied by [`Folder::fetch_data`].
-    pub(crate) fn filled_from(self, other: &Folder) -> Result<Folder, Error> {
+    /// it is only copied by [`RealRunDirectory::fetch_data`].
+    pub(crate) fn filled_from(self, other: &RealRunDirectory) -> Result<RealRunDirectory, Error> {
         copy_without_data(other.path(), self.path()).map_err(Error::file(self.path()))?;
-        Ok(Folder { origin: Some(other.path().to_owned()), ..self })
+        Ok(RealRunDirectory { origin: Some(other.path().to_owned()), ..self })
     }
 
     /// Copies the nodes' data from the original directory, if this directory is a copy.
@@ -208,14 +213,15 @@ fn size(path: &Path) -> u64 {
 
 /// Copies a run directory, except for the nodes' data.
 pub(crate) fn copy_without_data(from: &Path, to: &Path) -> io::Result<()> {
-    let is_data =
-        |path: &Path| path.ends_with("data") && path.parent().and_then(Folder::containing).is_some();
+    let is_data = |path: &Path| {
+        path.ends_with("data") && path.parent().and_then(RealRunDirectory::containing).is_some()
+    };
     copy_files(from, to, &|path| !is_data(path))
 }
 
 /// True for a file with the output of a node or of its commands.
 fn is_output(path: &Path) -> bool {
-    path.parent().and_then(Folder::containing).is_some()
+    path.parent().and_then(RealRunDirectory::containing).is_some()
 }
 
 /// Recursively copies the regular files under `from`, skipping the directories that `is_chosen` rejects.
@@ -255,8 +261,8 @@ mod tests {
         plan.output.directory = out.path().join("runs");
         plan.seed = 7;
         let started = UNIX_EPOCH + Duration::from_secs(1_795_391_883);
-        let first = plan.create_folder(started).unwrap();
-        let second = plan.create_folder(started).unwrap();
+        let first = plan.create_directory(started).unwrap();
+        let second = plan.create_directory(started).unwrap();
         assert!(first.path().ends_with("runs/raft-register-none/20261122T235803-7"));
         assert!(second.path().ends_with("runs/raft-register-none/20261122T235803-7.2"));
         let latest = plan.output.directory.join("latest");
@@ -267,16 +273,16 @@ mod tests {
     #[test]
     fn only_data_is_dropped() {
         let out = tempfile::tempdir().unwrap();
-        let folder = Folder::create(out.path(), "group", UNIX_EPOCH, 0).unwrap();
-        let node = folder.node(NodeId(1)).unwrap();
-        folder.node(NodeId(2)).unwrap();
+        let directory = RealRunDirectory::create(out.path(), "group", UNIX_EPOCH, 0).unwrap();
+        let node = directory.node(NodeId(1)).unwrap();
+        directory.node(NodeId(2)).unwrap();
         fs::create_dir(node.join("data")).unwrap();
         fs::write(node.join("stderr"), "words").unwrap();
-        assert_eq!(folder.data(), None, "an empty directory is not reported");
+        assert_eq!(directory.data(), None, "an empty directory is not reported");
         fs::create_dir(node.join("data/wal")).unwrap();
         fs::write(node.join("data/wal/1"), [0; 1000]).unwrap();
-        assert!(folder.data().is_some_and(|data| data.bytes > 0));
-        folder.drop_data().unwrap();
+        assert!(directory.data().is_some_and(|data| data.bytes > 0));
+        directory.drop_data().unwrap();
         assert!(!node.join("data").exists() && node.join("stderr").exists());
     }
 
@@ -287,13 +293,13 @@ mod tests {
         fs::write(&file, "not a directory").unwrap();
         let mut plan = raft_plan();
         plan.output.directory.clone_from(&file);
-        let error = plan.create_folder(UNIX_EPOCH).unwrap_err();
+        let error = plan.create_directory(UNIX_EPOCH).unwrap_err();
         assert!(error.to_string().starts_with(&file.display().to_string()), "{error}");
         assert!(error.is_users(), "the user can choose another directory");
 
         plan.output.directory = out.path().join("other");
         fs::create_dir_all(plan.output.directory.join("latest")).unwrap();
-        let error = plan.create_folder(UNIX_EPOCH).unwrap_err().to_string();
+        let error = plan.create_directory(UNIX_EPOCH).unwrap_err().to_string();
         assert!(error.contains("/latest: "), "{error}");
         let left = fs::read_dir(&plan.output.directory).unwrap().map(|entry| entry.unwrap().file_name());
         let left: BTreeSet<_> = left.collect();

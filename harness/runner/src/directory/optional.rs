@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::Folder;
+use super::RealRunDirectory;
 use crate::capture::free_space;
 use crate::error::Error;
 
@@ -20,8 +20,9 @@ impl Unwritten {
     }
 }
 
-impl Folder {
-    /// Replaces a file atomically. If the disk is full, keeps the content for [`Folder::write_deferred`].
+impl RealRunDirectory {
+    /// Replaces a file atomically. If the disk is full, keeps the content for
+    /// [`RealRunDirectory::write_deferred`].
     pub(crate) fn write_or_defer(&self, name: &'static str, content: String) -> Result<(), Error> {
         let mut unwritten = self.unwritten.lock();
         unwritten.remove(name);

@@ -1,4 +1,4 @@
-//! Tests `FolderDisk` on a real directory.
+//! Tests `DirectoryDisk` on a real directory.
 
 use std::io::ErrorKind;
 use std::sync::mpsc::channel;
@@ -6,33 +6,33 @@ use std::sync::mpsc::channel;
 use crate::common::{group, identity, names, options};
 use bytes::Bytes;
 use raft::{EntryId, Index};
-use wal::{Completion, Disk, FolderDisk, FolderError, Options, Wal};
+use wal::{Completion, DataDirectoryError, DirectoryDisk, Disk, Options, Wal};
 
 #[test]
 fn locked_directory_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = FolderDisk::open(folder.path(), |_, _| {}).unwrap();
-    let second = FolderDisk::open(folder.path(), |_, _| {}).err().unwrap();
-    assert!(matches!(second, FolderError::InUse(_)), "{second}");
-    assert!(second.to_string().contains(folder.path().to_str().unwrap()));
+    let directory = tempfile::tempdir().unwrap();
+    let first = DirectoryDisk::open(directory.path(), |_, _| {}).unwrap();
+    let second = DirectoryDisk::open(directory.path(), |_, _| {}).err().unwrap();
+    assert!(matches!(second, DataDirectoryError::InUse(_)), "{second}");
+    assert!(second.to_string().contains(directory.path().to_str().unwrap()));
     drop(first);
-    FolderDisk::open(folder.path(), |_, _| {}).unwrap();
+    DirectoryDisk::open(directory.path(), |_, _| {}).unwrap();
 }
 
 #[test]
 fn error_names_directory_that_cannot_be_created() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("file");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("file");
     std::fs::write(&file, b"not a directory").unwrap();
-    let error = FolderDisk::open(&file, |_, _| {}).err().unwrap();
+    let error = DirectoryDisk::open(&file, |_, _| {}).err().unwrap();
     assert!(error.to_string().contains(file.to_str().unwrap()), "{error}");
 }
 
 #[test]
 fn log_on_a_real_disk_is_recovered() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let (report, reports) = channel();
-    let disk = FolderDisk::open(folder.path(), move |ticket, result| {
+    let disk = DirectoryDisk::open(directory.path(), move |ticket, result| {
         // Ignore send errors, because the receiver is dropped at the end of the test.
         let _ = report.send((ticket, result));
     })
@@ -45,7 +45,7 @@ fn log_on_a_real_disk_is_recovered() {
         assert_eq!(durable, Some(Completion::Durable(number)));
     }
     wal.close().unwrap();
-    let disk = FolderDisk::open(folder.path(), |_, _| {}).unwrap();
+    let disk = DirectoryDisk::open(directory.path(), |_, _| {}).unwrap();
     let (wal, recovered) = Wal::open(disk, &identity(), options()).unwrap();
     assert_eq!(recovered.entries.len(), 38, "{}", names(&recovered));
     assert_eq!(recovered.cut, None);
@@ -54,12 +54,13 @@ fn log_on_a_real_disk_is_recovered() {
 
 #[test]
 fn hashes_from_the_background_thread_match_those_of_recovery() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let open = || {
-        let disk = FolderDisk::open(folder.path(), |_, _| {}).unwrap();
+        let disk = DirectoryDisk::open(directory.path(), |_, _| {}).unwrap();
         Wal::open(disk, &identity(), Options { segment_size: 1 << 20, ..Options::default() }).unwrap().0
     };
-    let chains = |wal: &Wal<FolderDisk>| (0..=21).map(|index| wal.chain_at(Index(index))).collect::<Vec<_>>();
+    let chains =
+        |wal: &Wal<DirectoryDisk>| (0..=21).map(|index| wal.chain_at(Index(index))).collect::<Vec<_>>();
 
     // Each group is large enough for the background thread, and replaces the last entry of the previous one.
     let mut wal = open();
@@ -84,8 +85,8 @@ fn hashes_from_the_background_thread_match_those_of_recovery() {
 
 #[test]
 fn all_changes_fail_after_one_failure() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = FolderDisk::open(folder.path(), |_, _| {}).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut disk = DirectoryDisk::open(directory.path(), |_, _| {}).unwrap();
     let file = disk.open("data").unwrap();
     let fine = disk.write_at(file, 0, Bytes::from_static(b"one"));
     disk.wait(fine).unwrap();
@@ -99,9 +100,9 @@ fn all_changes_fail_after_one_failure() {
 
 #[test]
 fn failed_draft_write_leaves_disk_usable() {
-    let folder = tempfile::tempdir().unwrap();
-    std::os::unix::fs::symlink("/dev/full", folder.path().join("state.part")).unwrap();
-    let mut disk = FolderDisk::open(folder.path(), |_, _| {}).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink("/dev/full", directory.path().join("state.part")).unwrap();
+    let mut disk = DirectoryDisk::open(directory.path(), |_, _| {}).unwrap();
     let draft = disk.open("state.part").unwrap();
     let written = disk.write_at(draft, 0, Bytes::from_static(b"one"));
     let file = disk.open("data").unwrap();
