@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use crate::modifiers::{KNOWN, TIME_MARKERS};
 use crate::observation::{Kind, Line, Observation};
-use crate::ops::Answered;
+use crate::ops::Completion;
 use crate::ops::plain::Plain;
 use crate::printable::printable;
 
@@ -39,7 +39,7 @@ impl Extras {
 
     /// Moves detail fields such as `offset` into the line's result, for formats that store only ops and
     /// results. Fails if such a format would lose information that a checker uses.
-    pub fn merge_into(self, line: &mut Line<Plain, Answered>) -> Result<(), String> {
+    pub fn merge_into(self, line: &mut Line<Plain, Completion>) -> Result<(), String> {
         let Line::Client(Observation { index, kind, .. }) = line else { return Ok(()) };
         if self.time.is_some() {
             return Err(format!("the time at index {index} is earlier than that of the line before"));

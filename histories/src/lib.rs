@@ -73,7 +73,7 @@ pub use ops::mutex::{MutexDone, MutexOp};
 pub use ops::plain::Plain;
 pub use ops::txn::{MicroOp, Seen, Txn, TxnRead};
 pub use ops::values::{null_number, show_value, value_number};
-pub use ops::{Answered, Asked, Operation, Unreadable};
+pub use ops::{Completion, Invocation, Operation, Unreadable};
 pub use printable::{printable, printable_lines};
 pub use reader::{Flaw, MixedKeys, ReadError, Reader};
 pub use rules::Breach;

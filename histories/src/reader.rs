@@ -34,13 +34,13 @@ use crate::modifiers::{
 use crate::names::{Key, Moment, NodeId, Process};
 use crate::observation::{Kind, Line, NemesisOp, Observation, Outcome};
 use crate::ops::plain::Plain;
-use crate::ops::{Answered, Operation, Unreadable};
+use crate::ops::{Completion, Operation, Unreadable};
 use crate::printable::printable;
 use crate::records::Records;
 use crate::rules::{Breach, Open, Rules};
 use crate::times::{Began, TimeUnit, Times, Written};
 use lock_labels::LockLabels;
-use ops::Invocation;
+use ops::DecodedInvocation;
 
 /// Yields the lines of a history. After an error it yields nothing more.
 #[derive(Debug)]
@@ -59,8 +59,8 @@ pub struct Reader<R, O> {
     /// The extra fields of the last line, such as `offset`. `Some` only while converting a history (see
     /// `for_copying`).
     extras: Option<Extras>,
-    takes_impossible_answers: bool,
-    impossible_answer: Option<Attempt<Plain, Answered>>,
+    takes_impossible_results: bool,
+    impossible_result: Option<Attempt<Plain, Completion>>,
     has_ambiguous_lines: bool,
     /// The kinds of ambiguous line that were treated as a `fail`, which checkers ignore.
     skipped: BTreeSet<&'static str>,
@@ -88,7 +88,7 @@ pub struct MixedKeys {
 /// The state of an open op, against which its completion is checked.
 #[derive(Clone, Debug)]
 struct Begun<O> {
-    invocation: Invocation<O>,
+    invocation: DecodedInvocation<O>,
     f: Cow<'static, str>,
     node: Option<NodeId>,
     key: Option<Key>,
@@ -162,8 +162,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
             unread_modifiers: BTreeMap::new(),
             revised: Vec::new(),
             extras: None,
-            takes_impossible_answers: false,
-            impossible_answer: None,
+            takes_impossible_results: false,
+            impossible_result: None,
             has_ambiguous_lines: false,
             skipped: BTreeSet::new(),
             nil_reads: NilReads::default(),
@@ -234,15 +234,15 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
 
     /// Keeps reading after a read result with a misplaced null, such as a null set element or balance, which
     /// no correct system returns. The read is yielded as failed, so the caller must check
-    /// [`Reader::impossible_answer`].
+    /// [`Reader::impossible_result`].
     #[must_use]
-    pub fn with_impossible_answers(self) -> Reader<R, O> {
-        Reader { takes_impossible_answers: true, ..self }
+    pub fn with_impossible_results(self) -> Reader<R, O> {
+        Reader { takes_impossible_results: true, ..self }
     }
 
-    /// The first read whose result had a misplaced null. See [`Reader::with_impossible_answers`].
-    pub fn impossible_answer(&self) -> Option<&Attempt<Plain, Answered>> {
-        self.impossible_answer.as_ref()
+    /// The first read whose result had a misplaced null. See [`Reader::with_impossible_results`].
+    pub fn impossible_result(&self) -> Option<&Attempt<Plain, Completion>> {
+        self.impossible_result.as_ref()
     }
 
     /// Preserves workload-specific fields for [`Reader::take_extras`].
@@ -516,7 +516,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         at: Option<u64>,
     ) -> Result<Observation<O, O::Ret>, Flaw> {
         self.rules.check_invoke(process)?;
-        let (mut op, mut invocation) = Invocation::<O>::read(raw, &mut self.keys)?;
+        let (mut op, mut invocation) = DecodedInvocation::<O>::read(raw, &mut self.keys)?;
         let RawLine { index, time, node, .. } = *raw;
         let f = std::mem::take(&mut raw.f);
         if raw.key.is_none()
@@ -586,16 +586,16 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
                 return Err(Breach::OutOfOrder { other }.into());
             }
             if let Some((op, answered)) =
-                invocation.impossible_answer(raw).filter(|_| self.takes_impossible_answers)
+                invocation.impossible_result(raw).filter(|_| self.takes_impossible_results)
             {
                 let invoked = Moment { index: open.index, time: raw.time };
                 let completed = Some(Moment { index: raw.index, time: raw.time });
                 let outcome = Outcome::Ok(answered);
                 let attempt = Attempt { process, node, key: key.clone(), op, invoked, completed, outcome };
-                self.impossible_answer.get_or_insert(attempt);
+                self.impossible_result.get_or_insert(attempt);
                 Kind::Fail("its result is impossible".to_owned())
             } else {
-                Kind::Ok(invocation.read_answer(raw)?)
+                Kind::Ok(invocation.read_completion(raw)?)
             }
         } else {
             invocation.check_unanswered(raw)?;

@@ -2,24 +2,24 @@
 
 use std::fmt;
 
-use crate::{Answered, Asked, Attempt, History, Operation, Unreadable};
+use crate::{Attempt, Completion, History, Invocation, Operation, Unreadable};
 
 /// A type-erased view of an attempt.
 trait AnyAttempt {
-    fn ask(&self) -> Asked;
-    fn answer(&self) -> Answered;
+    fn invocation(&self) -> Invocation;
+    fn completion(&self) -> Completion;
     fn is_write(&self) -> bool;
     fn is_read(&self) -> bool;
     fn is_rejected(&self) -> bool;
 }
 
 impl<O: Operation> AnyAttempt for Attempt<O, O::Ret> {
-    fn ask(&self) -> Asked {
-        self.op.ask()
+    fn invocation(&self) -> Invocation {
+        self.op.invocation()
     }
 
-    fn answer(&self) -> Answered {
-        self.op.answer(self.ret().expect("`answer` is only called for successful ops"))
+    fn completion(&self) -> Completion {
+        self.op.completion(self.ret().expect("`answer` is only called for successful ops"))
     }
 
     fn is_write(&self) -> bool {
@@ -43,19 +43,19 @@ pub struct Untyped<'a>(&'a dyn AnyAttempt);
 
 impl fmt::Debug for Untyped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.ask().fmt(f)
+        self.0.invocation().fmt(f)
     }
 }
 
 impl Operation for Untyped<'_> {
     type Ret = ();
 
-    fn ask(&self) -> Asked {
-        self.0.ask()
+    fn invocation(&self) -> Invocation {
+        self.0.invocation()
     }
 
-    fn answer(&self, (): &()) -> Answered {
-        self.0.answer()
+    fn completion(&self, (): &()) -> Completion {
+        self.0.completion()
     }
 
     fn is_write(&self) -> bool {
@@ -70,17 +70,17 @@ impl Operation for Untyped<'_> {
         self.0.is_rejected()
     }
 
-    fn read_ask(asked: &Asked) -> Result<Self, Unreadable> {
-        Err(unreadable(asked))
+    fn read_invocation(invocation: &Invocation) -> Result<Self, Unreadable> {
+        Err(unreadable(invocation))
     }
 
-    fn read_answer(&self, _: &Answered) -> Result<(), Unreadable> {
-        Err(unreadable(&self.ask()))
+    fn read_completion(&self, _: &Completion) -> Result<(), Unreadable> {
+        Err(unreadable(&self.invocation()))
     }
 }
 
-fn unreadable(asked: &Asked) -> Unreadable {
-    Unreadable::UnknownF { f: asked.f.clone(), known: "no ops, since untyped ops can only be shown" }
+fn unreadable(invocation: &Invocation) -> Unreadable {
+    Unreadable::UnknownF { f: invocation.f.clone(), known: "no ops, since untyped ops can only be shown" }
 }
 
 impl<O: Operation> History<O, O::Ret> {

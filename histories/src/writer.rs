@@ -15,7 +15,7 @@ use crate::formats::jepsen_edn;
 use crate::json::{Actor, RawLine, Type};
 use crate::names::{Key, NodeId, Process};
 use crate::observation::{Kind, Line, NemesisOp, Observation, Outcome};
-use crate::ops::{Asked, Operation};
+use crate::ops::{Invocation, Operation};
 use crate::rules::{Breach, Rules};
 
 /// Appends lines to a history.
@@ -106,7 +106,7 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
         op: O,
     ) -> Result<Observation<O, O::Ret>, WriteError> {
         self.rules.check_invoke(process)?;
-        let Asked { f, value } = op.ask();
+        let Invocation { f, value } = op.invocation();
         let raw =
             RawLine { f: f.into(), key: key.clone(), value, node, ..self.blank(time, process, Type::Invoke) };
         self.append(&raw)?;
@@ -123,12 +123,12 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
         outcome: Outcome<O::Ret>,
     ) -> Result<Observation<O, O::Ret>, WriteError> {
         let Open { op, node, key } = self.rules.check_end(process)?.data.clone();
-        let Asked { f, value } = op.ask();
+        let Invocation { f, value } = op.invocation();
         let raw = RawLine { f: f.into(), key: key.clone(), node, ..self.blank(time, process, Type::Ok) };
         let raw = match &outcome {
             Outcome::Ok(ret) => {
-                let answered = op.answer(ret);
-                RawLine { value: answered.value, result: answered.result, ..raw }
+                let completion = op.completion(ret);
+                RawLine { value: completion.value, result: completion.result, ..raw }
             }
             Outcome::Fail(why) => RawLine { kind: Type::Fail, value, error: Some(why.clone()), ..raw },
             Outcome::Info(why) => RawLine { kind: Type::Info, value, error: Some(why.clone()), ..raw },

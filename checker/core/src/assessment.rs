@@ -167,13 +167,14 @@ impl Witness {
 }
 
 fn witness_op<O: Operation>(attempt: &Attempt<O, O::Ret>) -> WitnessOp {
-    let asked = attempt.op.ask();
-    let answered = attempt.ret().map(|ret| attempt.op.answer(ret));
-    let (value, result) = answered.map_or((asked.value, None), |answered| (answered.value, answered.result));
+    let invocation = attempt.op.invocation();
+    let completion = attempt.ret().map(|ret| attempt.op.completion(ret));
+    let (value, result) =
+        completion.map_or((invocation.value, None), |completion| (completion.value, completion.result));
     WitnessOp {
         process: attempt.process,
         node: attempt.node,
-        f: asked.f,
+        f: invocation.f,
         value,
         result,
         invoked: attempt.invoked.index,

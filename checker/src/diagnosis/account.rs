@@ -271,7 +271,7 @@ impl Evidence<'_> {
             ),
             DataType::Collection => {
                 let known = if is_acknowledged { "acknowledged adding it" } else { "already returned it" };
-                let collection = collection(content, self.op(miss.write).op.ask().f == "add");
+                let collection = collection(content, self.op(miss.write).op.invocation().f == "add");
                 format!(
                     "{reader} returned {collection} {answered}; the element {written} is missing, but {prover} had {known} {proven}"
                 )

@@ -144,7 +144,9 @@ impl Evidence<'_> {
 
         let explained = attempts.iter().map(|op| match op.ret() {
             // A write's response can only be wrong if it has a result, as a compare-and-set's does.
-            Some(ret) if !op.op.is_read() => damaged.contains(&op.key) && op.op.answer(ret).result.is_some(),
+            Some(ret) if !op.op.is_read() => {
+                damaged.contains(&op.key) && op.op.completion(ret).result.is_some()
+            }
             Some(()) => damaged.contains(&op.key) || lagging.contains(&op.key),
             None => false,
         });

@@ -145,7 +145,7 @@ impl Figures {
         });
 
         let mut caveats = Vec::new();
-        let has_transactions = history.attempts.first().is_some_and(|op| op.op.ask().f == "txn");
+        let has_transactions = history.attempts.first().is_some_and(|op| op.op.invocation().f == "txn");
         if has_transactions && answers.loss.lost > 0 {
             let caveat =
                 "isolation levels don't promise durability, so a level that is not refuted is not a pass";

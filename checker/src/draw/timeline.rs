@@ -160,7 +160,7 @@ pub(super) fn figure<O: Operation>(
 
 /// True if the op returned `false`, meaning that it was rejected and had no effect.
 fn is_rejected<O: Operation>(attempt: &Attempt<O, O::Ret>) -> bool {
-    attempt.ret().is_some_and(|ret| attempt.op.answer(ret).result == Some(Value::Bool(false)))
+    attempt.ret().is_some_and(|ret| attempt.op.completion(ret).result == Some(Value::Bool(false)))
 }
 
 /// Describes an op with the outcome that it has in the whole history.

@@ -19,7 +19,7 @@ pub(super) fn play<S: Subject>(plan: &Plan, subject: &S) -> History<S::Op, S::Re
                 idle -= 1;
             }
             Phase::Idle => {}
-            Phase::Asked => simulation.take_effect(client),
+            Phase::Invoked => simulation.take_effect(client),
             Phase::Answered(_) | Phase::GivenUp | Phase::Rejected => {
                 simulation.end(client);
                 idle += 1;
@@ -52,7 +52,7 @@ struct Client<R, M> {
 
 enum Phase<R> {
     Idle,
-    Asked,
+    Invoked,
     Answered(R),
     GivenUp,
     Rejected,
@@ -146,7 +146,7 @@ impl<'p, S: Subject> Simulation<'p, S> {
         let content = &self.contents[key];
         let attempt = self.history.attempts.len();
         let client = &mut self.clients[number];
-        client.phase = Phase::Asked;
+        client.phase = Phase::Invoked;
         client.attempt = attempt;
         client.key = key;
         client.planned = match chance {
@@ -241,7 +241,7 @@ impl<'p, S: Subject> Simulation<'p, S> {
                 client.process += clients;
                 Outcome::Info("no answer".to_owned())
             }
-            Phase::Idle | Phase::Asked => unreachable!("only an op with an outcome ends"),
+            Phase::Idle | Phase::Invoked => unreachable!("only an op with an outcome ends"),
         };
     }
 

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 
 use checker_core::step_function::{Blame, Contradiction, Correction};
 use checker_core::{Assessment, By, MAX_NEEDED, Standing, Verdict, Witness, WitnessOp};
-use history::{Answered, Asked, Attempt, History, Moment, Plain};
+use history::{Attempt, Completion, History, Invocation, Moment, Plain};
 use serde_json::Value;
 
 use super::Violation;
@@ -20,14 +20,14 @@ const UNREDUCED_OPS: usize = 12;
 const MAX_OVERLAPPING: usize = 5;
 
 /// Replaces each operation and result with its `Debug` string.
-pub(super) fn labeled<Op: Debug, Ret: Debug>(history: &History<Op, Ret>) -> History<Plain, Answered> {
+pub(super) fn labeled<Op: Debug, Ret: Debug>(history: &History<Op, Ret>) -> History<Plain, Completion> {
     // Zero the timestamps to keep the HTML report from charting reads and writes over time. We don't know
     // which of the user's operations are reads or writes.
     let untimed = |moment: Moment| Moment { time: 0, ..moment };
     let attempts = history.attempts.iter().map(|attempt| {
         let value = Value::from(format!("{:?}", attempt.op));
         let answered =
-            |result: &Ret| Answered { value: value.clone(), result: Some(format!("{result:?}").into()) };
+            |result: &Ret| Completion { value: value.clone(), result: Some(format!("{result:?}").into()) };
         Attempt {
             process: attempt.process,
             node: attempt.node,
@@ -35,13 +35,13 @@ pub(super) fn labeled<Op: Debug, Ret: Debug>(history: &History<Op, Ret>) -> Hist
             invoked: untimed(attempt.invoked),
             completed: attempt.completed.map(untimed),
             outcome: attempt.outcome.map(answered),
-            op: Plain(Asked { f: UNNAMED.to_owned(), value }),
+            op: Plain(Invocation { f: UNNAMED.to_owned(), value }),
         }
     });
     History { attempts: attempts.collect(), lines: history.lines, ..History::default() }
 }
 
-pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Contradiction) -> Violation {
+pub(super) fn violation(history: &History<Plain, Completion>, contradiction: &Contradiction) -> Violation {
     let end = contradiction.end;
     let last = history.attempts.iter().find(|op| op.completed.is_some_and(|moment| moment.index == end));
     let last = last.expect("the prefix ends with a result");

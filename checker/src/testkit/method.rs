@@ -89,8 +89,9 @@ fn reject_mixed_keys<'a, Op: 'a, Ret: 'a>(
 fn reject_mismatched_results<Op: Operation>(history: &History<Op, Op::Ret>) -> Result<(), CheckError> {
     for attempt @ Attempt { op, invoked, .. } in &history.attempts {
         let Some(result) = attempt.ret() else { continue };
-        let fields = op.answer(result);
-        let fits = op.read_answer(&fields).is_ok_and(|parsed| discriminant(&parsed) == discriminant(result));
+        let fields = op.completion(result);
+        let fits =
+            op.read_completion(&fields).is_ok_and(|parsed| discriminant(&parsed) == discriminant(result));
         if !fits && !op.is_impossible(&fields) {
             let reason = format!("the operation at index {} has the wrong kind of result", invoked.index);
             return Err(CheckError::Unsupported(reason));

@@ -23,7 +23,7 @@ use checker::{
     set,
 };
 use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, check_online, check_whole, load, load_untimed};
-use history::{Answered, Operation, Plain, Seen, printable, show_value, value_number};
+use history::{Completion, Operation, Plain, Seen, printable, show_value, value_number};
 use output::Checked;
 use report::exit::{CliError, Exit};
 use report::flags::{LONGEST, seconds, writable_file};
@@ -202,10 +202,10 @@ impl Initial<'_> {
     {
         let Some(text) = self.0 else { return Ok(checker.into()) };
         let value = serde_json::from_str(text).unwrap_or_else(|_| Value::from(text));
-        let answer = read.read_answer(&Answered { value, result: None });
-        let answer = answer
+        let response = read.read_completion(&Completion { value, result: None });
+        let response = response
             .map_err(|error| CliError::usage(format_args!("--initial {}: {error}", printable(text))))?;
-        Ok(match state(answer) {
+        Ok(match state(response) {
             Some(state) => checker.starting_from(state).into(),
             None => checker.into(),
         })

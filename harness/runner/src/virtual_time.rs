@@ -135,8 +135,8 @@ impl Machine {
             while let Some(end) = unfinished.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = unfinished.drain(..=end).collect();
                 if let Some(request) = line.strip_prefix(REQUEST.as_bytes()) {
-                    let answer = self.answer(&serde_json::from_slice(request)?, &mut run, started);
-                    run.write(format!("{answer}\n").as_bytes());
+                    let response = self.answer(&serde_json::from_slice(request)?, &mut run, started);
+                    run.write(format!("{response}\n").as_bytes());
                 } else {
                     io::stdout().write_all(&line)?;
                 }

@@ -21,7 +21,7 @@ use workload::{Generator, Workload};
 use crate::checks::audit::Audit;
 use crate::checks::digest::Digest;
 use crate::clients::key_value::served;
-use crate::clients::key_value::{self, Asking};
+use crate::clients::key_value::{self, StoreOps};
 use crate::cluster::disk::SimDisk;
 use crate::cluster::second_core::SecondCore;
 use crate::run::settings::Settings;
@@ -270,7 +270,7 @@ impl Machine for kv::Store {
 #[derive(Clone)]
 pub(crate) struct StoreWorkload<W>(pub(crate) W);
 
-impl<W: Asking> Workload for StoreWorkload<W> {
+impl<W: StoreOps> Workload for StoreWorkload<W> {
     type Op = W::Op;
     type Ret = W::Ret;
 
@@ -283,7 +283,7 @@ impl<W: Asking> Workload for StoreWorkload<W> {
     }
 }
 
-impl<W: Asking> Simulated for StoreWorkload<W> {
+impl<W: StoreOps> Simulated for StoreWorkload<W> {
     type Machine = kv::Store;
     type Open = W::Open;
 

@@ -23,7 +23,7 @@ use serde_json::{Map, Value, json};
 
 use crate::attempt::{Attempt, History};
 use crate::observation::Outcome;
-use crate::ops::{Answered, Asked, Operation};
+use crate::ops::{Completion, Invocation, Operation};
 
 /// Writes the history as a JSON array of operations.
 pub fn write_porcupine<O: Operation>(
@@ -40,7 +40,7 @@ pub fn write_porcupine<O: Operation>(
 }
 
 fn operation<O: Operation>(attempt: &Attempt<O, O::Ret>, times: &Times) -> Value {
-    let Asked { f, value } = attempt.op.ask();
+    let Invocation { f, value } = attempt.op.invocation();
     let mut input = Map::new();
     input.insert("f".to_owned(), f.into());
     if let Some(key) = &attempt.key {
@@ -49,7 +49,7 @@ fn operation<O: Operation>(attempt: &Attempt<O, O::Ret>, times: &Times) -> Value
     input.insert("value".to_owned(), value);
     let (output, end) = match (&attempt.outcome, attempt.completed) {
         (Outcome::Ok(ret), Some(at)) => {
-            let Answered { value, result } = attempt.op.answer(ret);
+            let Completion { value, result } = attempt.op.completion(ret);
             let mut output = Map::from_iter([("value".to_owned(), value)]);
             output.extend(result.map(|result| ("result".to_owned(), result)));
             (Value::Object(output), times.of_line(at.index))

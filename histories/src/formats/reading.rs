@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::formats::line::LineFields;
 use crate::json::{RawLine, Type, shortened};
 use crate::modifiers::AMBIGUOUS;
-use crate::ops::{Answered, Asked, Operation};
+use crate::ops::{Completion, Invocation, Operation};
 
 /// The interpretation of failed compare-and-sets and reads of `nil`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -128,7 +128,7 @@ impl NilReads {
         if !raw.is_ambiguous || O::TXN.is_some() {
             return;
         }
-        let op = |f: &str, value| O::read_ask(&Asked { f: f.to_owned(), value });
+        let op = |f: &str, value| O::read_invocation(&Invocation { f: f.to_owned(), value });
         if !self.has_other_ops && op("write", 0.into()).is_ok() {
             if self.keeps_all && raw.kind == Type::Fail {
                 self.has_kept_last = true;
@@ -145,7 +145,7 @@ impl NilReads {
         // reader rejects the line.
         let Ok(read) = op("read", Value::Null) else { return };
         let is_accepted = |value: &Value| {
-            read.read_answer(&Answered { value: value.clone(), result: raw.result.clone() }).is_ok()
+            read.read_completion(&Completion { value: value.clone(), result: raw.result.clone() }).is_ok()
         };
         raw.value = [Value::Null, Value::Array(Vec::new()), 0.into()]
             .into_iter()

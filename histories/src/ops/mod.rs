@@ -31,10 +31,10 @@ pub trait Operation: Sized + Clone {
     const TIMES_MAY_DECREASE: bool = false;
 
     /// Encodes this op as the fields of an invocation.
-    fn ask(&self) -> Asked;
+    fn invocation(&self) -> Invocation;
 
     /// Decodes an op from the fields of an invocation.
-    fn read_ask(asked: &Asked) -> Result<Self, Unreadable>;
+    fn read_invocation(invocation: &Invocation) -> Result<Self, Unreadable>;
 
     /// Returns this op with a modifier such as [`FINAL_READ`](crate::FINAL_READ) applied, or `None` if the op
     /// does not support the modifier.
@@ -51,27 +51,27 @@ pub trait Operation: Sized + Clone {
     ///
     /// If the op has an argument, repeat it in `value` and put the response in `result`. Diagrams then show
     /// both, as in `withdraw 2 → 4`.
-    fn answer(&self, ret: &Self::Ret) -> Answered;
+    fn completion(&self, ret: &Self::Ret) -> Completion;
 
     /// Decodes this op's result from the fields of its `ok` line.
-    fn read_answer(&self, answered: &Answered) -> Result<Self::Ret, Unreadable>;
+    fn read_completion(&self, completion: &Completion) -> Result<Self::Ret, Unreadable>;
 
     /// True if an undecodable result points to a bug in the system under test instead of the recorder.
     /// Examples are a set with a duplicate element, or a negative offset.
-    fn is_impossible(&self, _: &Answered) -> bool {
+    fn is_impossible(&self, _: &Completion) -> bool {
         false
     }
 
     /// Maps an [impossible](Operation::is_impossible) result to a representable result that the checker will
     /// report as a violation. Returns `None` if the recorder could be at fault instead of the system, and the
     /// reader then rejects the file.
-    fn read_impossible(&self, _: &Answered) -> Option<Self::Ret> {
+    fn read_impossible(&self, _: &Completion) -> Option<Self::Ret> {
         None
     }
 
     /// True if the op tries to change the state. By default, any op without a read-like name is a write.
     fn is_write(&self) -> bool {
-        !matches!(self.ask().f.as_str(), "read" | "get" | "query" | "losses" | "watch")
+        !matches!(self.invocation().f.as_str(), "read" | "get" | "query" | "losses" | "watch")
     }
 
     /// True if the op observes the state. A transaction can be both a read and a write.
@@ -82,13 +82,13 @@ pub trait Operation: Sized + Clone {
     /// True if the result means that the system rejected the op, like a compare-and-set that found a
     /// different value. By default, this holds for a write that returned `false`.
     fn is_rejected(&self, ret: &Self::Ret) -> bool {
-        self.is_write() && self.answer(ret).result == Some(Value::Bool(false))
+        self.is_write() && self.completion(ret).result == Some(Value::Bool(false))
     }
 }
 
 /// The name of an op and its argument.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Asked {
+pub struct Invocation {
     /// The name: `read`, `write`, `cas`, …
     pub f: String,
     /// The argument; `null` if there is none.
@@ -97,7 +97,7 @@ pub struct Asked {
 
 /// The fields of an `ok` line, except for the name of the op.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Answered {
+pub struct Completion {
     /// The repeated argument, or the value that was read.
     pub value: Value,
     /// The result, for ops that have both an argument and a result, such as a compare-and-set.

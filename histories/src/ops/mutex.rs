@@ -13,7 +13,7 @@
 use serde_json::Value;
 
 use crate::ops::confirmation::denies;
-use crate::ops::{Answered, Asked, Operation, Unreadable};
+use crate::ops::{Completion, Invocation, Operation, Unreadable};
 
 /// An op of a mutex.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -31,35 +31,35 @@ pub struct MutexDone;
 impl Operation for MutexOp {
     type Ret = MutexDone;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let f = match self {
             MutexOp::Acquire => "acquire",
             MutexOp::Release => "release",
         };
-        Asked { f: f.to_owned(), value: Value::Null }
+        Invocation { f: f.to_owned(), value: Value::Null }
     }
 
-    fn read_ask(asked: &Asked) -> Result<MutexOp, Unreadable> {
-        let op = match asked.f.as_str() {
+    fn read_invocation(invocation: &Invocation) -> Result<MutexOp, Unreadable> {
+        let op = match invocation.f.as_str() {
             "acquire" => MutexOp::Acquire,
             "release" => MutexOp::Release,
             other => return Err(Unreadable::UnknownF { f: other.to_owned(), known: "acquire, release" }),
         };
         // The value is ignored, so reject types that could carry meaning. For example, `["door", 1]` might
         // select one of several mutexes.
-        if asked.value.is_array() || asked.value.is_object() || asked.value.is_boolean() {
+        if invocation.value.is_array() || invocation.value.is_object() || invocation.value.is_boolean() {
             let expected = "null, a number or a string (the name of a mutex has a field of its own: \"key\")";
-            return Err(op.bad("value", expected, &asked.value));
+            return Err(op.bad("value", expected, &invocation.value));
         }
         Ok(op)
     }
 
-    fn answer(&self, _: &MutexDone) -> Answered {
-        Answered { value: Value::Null, result: None }
+    fn completion(&self, _: &MutexDone) -> Completion {
+        Completion { value: Value::Null, result: None }
     }
 
     /// Ignores extra data in the result, such as a lease or token.
-    fn read_answer(&self, Answered { value, result }: &Answered) -> Result<MutexDone, Unreadable> {
+    fn read_completion(&self, Completion { value, result }: &Completion) -> Result<MutexDone, Unreadable> {
         if *value == false {
             return Err(self.bad("value", "anything but false (a rejected op ends with `fail`)", value));
         }
@@ -79,6 +79,6 @@ impl Operation for MutexOp {
 
 impl MutexOp {
     fn bad(self, field: &'static str, expected: &'static str, found: &Value) -> Unreadable {
-        Unreadable::BadValue { field, f: self.ask().f, expected, found: found.to_string() }
+        Unreadable::BadValue { field, f: self.invocation().f, expected, found: found.to_string() }
     }
 }

@@ -21,7 +21,7 @@ use crate::keys::Keys;
 use crate::names::Key;
 use crate::ops::confirmation::only_confirms;
 use crate::ops::values::{self, value_number};
-use crate::ops::{Answered, Asked, Operation, Unreadable};
+use crate::ops::{Completion, Invocation, Operation, Unreadable};
 
 /// A transaction: its micro-ops in order.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -78,26 +78,26 @@ impl Operation for Txn {
         false
     }
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let value = self.0.iter().map(|op| op.to_json(&Seen::Nothing)).collect();
-        Asked { f: "txn".to_owned(), value: Value::Array(value) }
+        Invocation { f: "txn".to_owned(), value: Value::Array(value) }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Txn, Unreadable> {
-        Steps::asked(&asked.f, &asked.value).map(|steps| steps.txn)
+    fn read_invocation(invocation: &Invocation) -> Result<Txn, Unreadable> {
+        Steps::asked(&invocation.f, &invocation.value).map(|steps| steps.txn)
     }
 
-    fn answer(&self, ret: &TxnRead) -> Answered {
+    fn completion(&self, ret: &TxnRead) -> Completion {
         let mut seen = ret.0.iter();
         let answered = self.0.iter().map(|op| match op {
             MicroOp::Read(_) => op.to_json(seen.next().unwrap_or(&Seen::Nothing)),
             _ => op.to_json(&Seen::Nothing),
         });
-        Answered { value: answered.collect(), result: None }
+        Completion { value: answered.collect(), result: None }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<TxnRead, Unreadable> {
-        self.answered_by(Steps::of(&answered.value), answered.result.as_ref())
+    fn read_completion(&self, completion: &Completion) -> Result<TxnRead, Unreadable> {
+        self.answered_by(Steps::of(&completion.value), completion.result.as_ref())
     }
 }
 
@@ -125,7 +125,7 @@ impl Txn {
             return Err(bad(
                 "value",
                 "the steps of its invocation, with what was read",
-                &txn.answer(&reads).value,
+                &txn.completion(&reads).value,
             ));
         }
         Ok(reads)
@@ -136,7 +136,7 @@ impl Txn {
         if self.0.starts_with(&repeated.0) {
             return Ok(());
         }
-        Err(bad("value", "the steps of its invocation", &repeated.ask().value))
+        Err(bad("value", "the steps of its invocation", &repeated.invocation().value))
     }
 
     /// Checks that any read values filled in on the invocation match the completion.
@@ -147,7 +147,7 @@ impl Txn {
             return Ok(());
         }
         let expected = "the same as in its invocation, except that a read has its result instead of null";
-        Err(bad("value", expected, &self.answer(reads).value))
+        Err(bad("value", expected, &self.completion(reads).value))
     }
 
     /// Replaces each key with its interned copy.

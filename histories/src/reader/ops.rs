@@ -11,11 +11,11 @@ use crate::json::{RawLine, Type, contradicts};
 use crate::keys::Keys;
 use crate::ops::plain::Plain;
 use crate::ops::txn::{self, Steps, TxnRead};
-use crate::ops::{Answered, Asked, Operation, Unreadable};
+use crate::ops::{Completion, Invocation, Operation, Unreadable};
 
 /// The decoded contents of an invocation line.
 #[derive(Clone, Debug)]
-pub(super) struct Invocation<O> {
+pub(super) struct DecodedInvocation<O> {
     op: O,
     /// The argument as it was written; null for a transaction.
     value: Value,
@@ -24,9 +24,9 @@ pub(super) struct Invocation<O> {
     has_result: bool,
 }
 
-impl<O: Operation> Invocation<O> {
+impl<O: Operation> DecodedInvocation<O> {
     /// Decodes an invocation. Returns the op and the state needed to check its completion.
-    pub(super) fn read(raw: &mut RawLine, keys: &mut Keys) -> Result<(O, Invocation<O>), Unreadable> {
+    pub(super) fn read(raw: &mut RawLine, keys: &mut Keys) -> Result<(O, DecodedInvocation<O>), Unreadable> {
         let (op, value, announced) = if let Some(as_txn) = O::TXN {
             let Steps { txn, reads } = if let Some(steps) = raw.steps.take() {
                 steps
@@ -37,18 +37,18 @@ impl<O: Operation> Invocation<O> {
             };
             ((as_txn.op)(txn), Value::Null, reads)
         } else {
-            let asked = Asked { f: take(&mut raw.f).into_owned(), value: raw.value.take() };
-            let op = O::read_ask(&asked)?;
-            raw.f = asked.f.into();
-            (op, asked.value, TxnRead(Vec::new()))
+            let invocation = Invocation { f: take(&mut raw.f).into_owned(), value: raw.value.take() };
+            let op = O::read_invocation(&invocation)?;
+            raw.f = invocation.f.into();
+            (op, invocation.value, TxnRead(Vec::new()))
         };
         let has_result = raw.result.as_ref().is_some_and(|result| !result.is_null());
-        Ok((op.clone(), Invocation { op, value, announced, has_result }))
+        Ok((op.clone(), DecodedInvocation { op, value, announced, has_result }))
     }
 
     /// Returns the invocation's `value` if it is a string that decoding the op discarded.
     pub(super) fn ignored_string(&self) -> Option<&str> {
-        self.value.as_str().filter(|_| self.op.ask().value.is_null())
+        self.value.as_str().filter(|_| self.op.invocation().value.is_null())
     }
 
     /// Applies a modifier and returns the new op, or `None` if the op does not support it.
@@ -58,16 +58,18 @@ impl<O: Operation> Invocation<O> {
     }
 
     /// Returns the op and its result if it is a read that contains a null where a value is required.
-    pub(super) fn impossible_answer(&self, raw: &RawLine) -> Option<(Plain, Answered)> {
+    pub(super) fn impossible_result(&self, raw: &RawLine) -> Option<(Plain, Completion)> {
         let has_null = contains_null(raw.result.as_ref().unwrap_or(&raw.value));
-        let answered = has_null.then(|| Answered { value: raw.value.clone(), result: raw.result.clone() })?;
-        let is_impossible =
-            self.op.is_read() && self.op.is_impossible(&answered) && self.op.read_answer(&answered).is_err();
-        is_impossible.then(|| (Plain(self.op.ask()), answered))
+        let answered =
+            has_null.then(|| Completion { value: raw.value.clone(), result: raw.result.clone() })?;
+        let is_impossible = self.op.is_read()
+            && self.op.is_impossible(&answered)
+            && self.op.read_completion(&answered).is_err();
+        is_impossible.then(|| (Plain(self.op.invocation()), answered))
     }
 
     /// Decodes the result of an `ok` line.
-    pub(super) fn read_answer(&self, raw: &mut RawLine) -> Result<O::Ret, Unreadable> {
+    pub(super) fn read_completion(&self, raw: &mut RawLine) -> Result<O::Ret, Unreadable> {
         if self.has_result && raw.result.is_none() {
             return Err(bad(
                 raw,
@@ -77,11 +79,11 @@ impl<O: Operation> Invocation<O> {
             ));
         }
         let Some(as_txn) = O::TXN else {
-            let answered = Answered { value: raw.value.take(), result: raw.result.take() };
+            let completion = Completion { value: raw.value.take(), result: raw.result.take() };
             return self
                 .op
-                .read_answer(&answered)
-                .or_else(|why| self.op.read_impossible(&answered).ok_or(why));
+                .read_completion(&completion)
+                .or_else(|why| self.op.read_impossible(&completion).ok_or(why));
         };
         let txn = (as_txn.txn)(&self.op);
         let reads = txn.answered_by(take_steps(raw), raw.result.as_ref())?;

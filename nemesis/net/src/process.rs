@@ -204,11 +204,11 @@ impl Supervisor {
 
     fn request(&self, launch: Launch, piped: bool) -> Result<Process, LaunchError> {
         let ended = || LaunchError::Supervisor(io::ErrorKind::BrokenPipe.into());
-        let (reply, answer) = mpsc::sync_channel(1);
+        let (reply, response) = mpsc::sync_channel(1);
         self.requests
             .send(SpawnRequest { launch, piped, guard: self.guard.clone(), reply })
             .map_err(|_| ended())?;
-        let child = answer.recv().map_err(|_| ended())??;
+        let child = response.recv().map_err(|_| ended())??;
         Ok(Process::new(child, Some(self.requests.clone()), self.guard.clone()))
     }
 }

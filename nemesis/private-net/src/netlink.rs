@@ -121,9 +121,9 @@ fn request(kind: u16, flags: i32, parts: &[Vec<u8>]) -> io::Result<()> {
     socket.send(
         &[&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &flags.to_ne_bytes(), &[0; 8], &body].concat(),
     )?;
-    let mut answer = [0; HEADER + 4];
-    socket.read_exact(&mut answer)?;
-    match i32::from_ne_bytes(*answer.last_chunk().expect("it has more than four bytes")) {
+    let mut response = [0; HEADER + 4];
+    socket.read_exact(&mut response)?;
+    match i32::from_ne_bytes(*response.last_chunk().expect("it has more than four bytes")) {
         0 => Ok(()),
         error => Err(io::Error::from_raw_os_error(-error)),
     }

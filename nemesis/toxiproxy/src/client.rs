@@ -46,7 +46,7 @@ pub enum Error {
     },
     /// The server is unreachable, or the connection failed. The request may still have been executed.
     #[error("no Toxiproxy server responds at {url}: {cause}")]
-    NoAnswer {
+    NoResponse {
         /// The server.
         url: String,
         /// The underlying error.
@@ -214,7 +214,7 @@ impl Client {
     async fn ask(&self, method: Method, path: String, body: Vec<u8>) -> Result<Reply, Error> {
         let url = self.url.clone();
         let name = format!("{method} {path}");
-        let no_answer = |cause: String| Error::NoAnswer { url: self.url.clone(), cause };
+        let no_response = |cause: String| Error::NoResponse { url: self.url.clone(), cause };
         let request = Request::builder()
             .method(method)
             .uri(path)
@@ -222,22 +222,22 @@ impl Client {
             .header(CONTENT_TYPE, "application/json")
             .header(HOST, &self.address)
             .body(Full::<Bytes>::from(body))
-            .map_err(|error| no_answer(error.to_string()))?;
+            .map_err(|error| no_response(error.to_string()))?;
         let exchange = async {
             // Use a new connection for each request, because the server could close an idle one just as we
             // reuse it.
             let stream =
-                TcpStream::connect(&self.address).await.map_err(|error| no_answer(error.to_string()))?;
+                TcpStream::connect(&self.address).await.map_err(|error| no_response(error.to_string()))?;
             let (mut requests, connection) =
-                handshake(TokioIo::new(stream)).await.map_err(|error| no_answer(cause(&error)))?;
+                handshake(TokioIo::new(stream)).await.map_err(|error| no_response(cause(&error)))?;
             let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
-            let reply = requests.send_request(request).await.map_err(|error| no_answer(cause(&error)))?;
+            let reply = requests.send_request(request).await.map_err(|error| no_response(cause(&error)))?;
             let status = reply.status();
             let body = Limited::new(reply.into_body(), MAX_REPLY);
-            let body = body.collect().await.map_err(|error| no_answer(cause(&*error)))?.to_bytes();
+            let body = body.collect().await.map_err(|error| no_response(cause(&*error)))?.to_bytes();
             Ok((status, body))
         };
-        let late = || no_answer(format!("it took more than {} s", TIMEOUT.as_secs()));
+        let late = || no_response(format!("it took more than {} s", TIMEOUT.as_secs()));
         let (status, body) = timeout(TIMEOUT, exchange).await.map_err(|_| late())??;
         let reply = Reply { url, request: name, body };
         if status.is_success() { Ok(reply) } else { Err(reply.rejected(status)) }

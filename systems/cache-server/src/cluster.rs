@@ -24,7 +24,7 @@ use node::{Clock, Security};
 use raft::{Bugs, Mono, NodeId};
 
 use crate::args::ClusterPlan;
-use crate::control::{Asker, Control, Event, Request};
+use crate::control::{Control, Event, Request, Requester};
 use crate::features::{Activation, Feature};
 use crate::incoming::{self, Decoded, Incoming};
 use crate::map_log::{self, MapLog};
@@ -126,7 +126,7 @@ pub(crate) struct ClusterUpdates {
     /// True if commands that are waiting for the cluster, for example for a shard handover, should be
     /// retried.
     pub(crate) should_retry: bool,
-    pub(crate) answers: Vec<(Asker, Result<String, String>)>,
+    pub(crate) answers: Vec<(Requester, Result<String, String>)>,
     /// The shards whose primary term on this node has ended, even if the node has become their primary again.
     pub(crate) moved: Vec<usize>,
     /// The clients that other nodes want to relay to this node.
@@ -205,8 +205,8 @@ impl Cluster {
     }
 
     /// Asks the Raft thread for a linearizable `CACHE STATUS`. Returns false if the request can't be queued.
-    pub(crate) fn ask_status(&self, asker: Asker) -> bool {
-        self.control.requests.try_send(Request::Status(asker, self.observer())).is_ok()
+    pub(crate) fn ask_status(&self, requester: Requester) -> bool {
+        self.control.requests.try_send(Request::Status(requester, self.observer())).is_ok()
     }
 
     /// Renders `CACHE STATUS LOCAL` from the newest map that this process has, which may be outdated.
@@ -221,18 +221,18 @@ impl Cluster {
 
     /// Asks the Raft thread to remove the node with this ID or name. Returns false if the request can't be
     /// queued.
-    pub(crate) fn ask_to_forget(&self, asker: Asker, id: &Bytes) -> bool {
+    pub(crate) fn ask_to_forget(&self, requester: Requester, id: &Bytes) -> bool {
         let others = self.node.map().nodes.keys().copied();
         let gone = others.filter(|node| self.policy.is_gone(*node, self.now())).collect();
         self.control
             .requests
-            .try_send(Request::Forget(asker, id.clone(), Arc::clone(self.node.map()), gone))
+            .try_send(Request::Forget(requester, id.clone(), Arc::clone(self.node.map()), gone))
             .is_ok()
     }
 
     /// Asks the Raft thread to propose an operator's change. Returns false if the request can't be queued.
-    pub(crate) fn ask_for(&self, asker: Asker, proposal: Proposal) -> bool {
-        self.control.requests.try_send(Request::Decide(asker, proposal)).is_ok()
+    pub(crate) fn ask_for(&self, requester: Requester, proposal: Proposal) -> bool {
+        self.control.requests.try_send(Request::Decide(requester, proposal)).is_ok()
     }
 
     /// Returns `Ok` if the feature is enabled in the cluster. Otherwise, asks Raft to enable it, and returns
@@ -397,7 +397,7 @@ impl Cluster {
             match event {
                 Event::Map(map) => newest = Some(map),
                 Event::Connected(other) => self.accept(registry, other),
-                Event::Status(asker, answer) => updates.answers.push((asker, answer)),
+                Event::Status(requester, response) => updates.answers.push((requester, response)),
                 Event::Enabled(feature, Ok(())) => self.activations[feature as usize] = Activation::Idle,
                 Event::Enabled(feature, Err(error)) => {
                     self.activations[feature as usize] = Activation::Failed { error, at: self.now() };

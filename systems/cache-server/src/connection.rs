@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cache::Millis;
-use cache::replication::{Asked, Progress, Wait};
+use cache::replication::{AwaitedBatches, Progress, Wait};
 use cache::reply::{Resp3, Sink};
 use cache::tracking::{Notice, Repeats};
 use mio::net::TcpStream;
@@ -94,7 +94,7 @@ pub(crate) struct Connection {
     repeats: Repeats,
     /// For each shard, the last batch that this client's replies depend on. In async mode, `WAIT` counts the
     /// replicas that have those batches.
-    pub(crate) asked: Asked,
+    pub(crate) awaited: AwaitedBatches,
     /// Why the next request cannot be executed yet.
     pub(crate) blocked: Option<Blocked>,
     /// True if `input` may hold complete requests that haven't been executed yet.
@@ -184,7 +184,7 @@ impl Connection {
             released: 0,
             repeated: 0,
             repeats: Repeats::default(),
-            asked: Asked::default(),
+            awaited: AwaitedBatches::default(),
             blocked: None,
             left: false,
             readable: true,
@@ -492,8 +492,8 @@ mod tests {
         connection.repeat_later(std::slice::from_ref(&notice));
         connection.insert(b"discard! ", false, usize::MAX);
         assert_eq!(connection.replies, b"sent discard! first second");
-        let mut answers = [Progress::Free, Progress::Waiting].into_iter();
-        assert!(connection.release(|_| answers.next().unwrap()));
+        let mut responses = [Progress::Free, Progress::Waiting].into_iter();
+        assert!(connection.release(|_| responses.next().unwrap()));
         assert_eq!(connection.repeats(), std::slice::from_ref(&notice));
         connection.insert(b"discard! ", false, usize::MAX);
         connection.write().unwrap();

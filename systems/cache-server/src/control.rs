@@ -56,7 +56,7 @@ pub(crate) enum Event {
     /// A peer has opened a non-Raft connection to the peer port, such as a replication stream.
     Connected(node::Other),
     /// The response to an operator's request, such as [`Request::Status`] or [`Request::Forget`].
-    Status(Asker, Result<String, String>),
+    Status(Requester, Result<String, String>),
     /// The outcome of [`Request::Enable`].
     Enabled(Feature, Result<(), String>),
     /// A peer's resolved address, in response to [`Request::Find`].
@@ -70,19 +70,19 @@ pub(crate) enum Event {
 }
 
 /// The index and ID of the requesting connection. The ID detects reuse of the index by another connection.
-pub(crate) type Asker = (usize, u64);
+pub(crate) type Requester = (usize, u64);
 
 /// Requests of the event loop to the Raft thread.
 #[derive(Debug)]
 pub(crate) enum Request {
     Propose(Proposal),
     /// Read the committed cluster state, and report it from this observer's point of view.
-    Status(Asker, Observer),
+    Status(Requester, Observer),
     /// Propose an operator's change to the cluster map, and report the outcome.
-    Decide(Asker, Proposal),
+    Decide(Requester, Proposal),
     /// Remove the node with this ID or name, and report the outcome. The set lists the nodes that this
     /// process believes are down.
-    Forget(Asker, Bytes, Arc<Map>, BTreeSet<NodeId>),
+    Forget(Requester, Bytes, Arc<Map>, BTreeSet<NodeId>),
     /// Enable a feature, and report the outcome.
     Enable(Feature),
     /// Look up the address of this node.
@@ -190,22 +190,22 @@ async fn run(
                 let command = map.borrow().encode(&proposal);
                 tokio::spawn(async move { drop(handle.write(command, None).await) });
             }
-            Some(Request::Status(asker, observer)) => {
+            Some(Request::Status(requester, observer)) => {
                 tokio::spawn(async move {
                     let status =
                         tokio::time::timeout(STATUS_TIMEOUT, read_status(&Members(handle), &observer)).await;
                     let late = || Err(NO_LEADER.to_owned());
-                    notify.send(Event::Status(asker, status.unwrap_or_else(|_elapsed| late())));
+                    notify.send(Event::Status(requester, status.unwrap_or_else(|_elapsed| late())));
                 });
             }
-            Some(Request::Decide(asker, proposal)) => {
+            Some(Request::Decide(requester, proposal)) => {
                 tokio::spawn(async move {
-                    notify.send(Event::Status(asker, decide(&handle, &proposal).await));
+                    notify.send(Event::Status(requester, decide(&handle, &proposal).await));
                 });
             }
-            Some(Request::Forget(asker, id, map, gone)) => {
+            Some(Request::Forget(requester, id, map, gone)) => {
                 tokio::spawn(async move {
-                    notify.send(Event::Status(asker, forget(&handle, own, &id, &map, &gone).await));
+                    notify.send(Event::Status(requester, forget(&handle, own, &id, &map, &gone).await));
                 });
             }
             Some(Request::Enable(feature)) => {
@@ -291,7 +291,7 @@ async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<S
     let deadline = Instant::now() + DECISION_TIMEOUT;
     let mut is_repeated = false;
     loop {
-        let answer = match timeout_at(deadline, handle.write(proposal.encode(), None)).await {
+        let response = match timeout_at(deadline, handle.write(proposal.encode(), None)).await {
             Ok(Outcome::Done(Reply::Changed(true))) => return Ok(DONE.to_owned()),
             Ok(Outcome::Done(_)) => match proposal {
                 Proposal::Remove { node } | Proposal::Leave { node } => {
@@ -313,7 +313,7 @@ async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<S
             }
         };
         if Instant::now() + RETRY_DELAY >= deadline {
-            return Err(if is_repeated { UNKNOWN_OUTCOME.to_owned() } else { answer });
+            return Err(if is_repeated { UNKNOWN_OUTCOME.to_owned() } else { response });
         }
         sleep(RETRY_DELAY).await;
     }

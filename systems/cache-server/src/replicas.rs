@@ -31,7 +31,7 @@ impl Waiting {
         let waited = cluster.now().saturating_sub(self.since);
         let is_over =
             self.limit.is_some_and(|limit| waited >= limit) || connection.hung_up && waited >= HANGUP_TIMEOUT;
-        let replicas = match cluster.node.replicas_with(&connection.asked) {
+        let replicas = match cluster.node.replicas_with(&connection.awaited) {
             Some(replicas) if replicas < self.replicas && !is_over => {
                 connection.blocked = Some(Blocked::Replicas(self));
                 return;
@@ -40,7 +40,7 @@ impl Waiting {
             None => {
                 // Some of the client's writes may have been lost, so report zero replicas. The next `WAIT`
                 // covers only later commands.
-                connection.asked = cache::replication::Asked::default();
+                connection.awaited = cache::replication::AwaitedBatches::default();
                 0
             }
         };

@@ -509,12 +509,12 @@ impl Server {
         if should_retry {
             turns.extend(mem::take(&mut self.blocked));
         }
-        for ((place, number), answer) in updates.answers {
+        for ((place, number), response) in updates.answers {
             let connection = self.connections.get_mut(place).and_then(Option::as_mut);
             let Some(connection) = connection.filter(|connection| connection.number == number) else {
                 continue;
             };
-            match answer {
+            match response {
                 Ok(text) if text == DONE => reply::status(&mut connection.replies, DONE),
                 Ok(text) => reply::text(&mut connection.replies, text.as_bytes()),
                 Err(why) => reply::error(&mut connection.replies, &why),

@@ -247,8 +247,8 @@ impl Store {
             .chain(numbers.map(event))
             .map(|content| AppendReq { content: Some(content) })
             .collect();
-        let answer = self.streams.append(futures_util::stream::iter(parts)).await.ok()?.into_inner();
-        let Some(append_resp::Result::Success(done)) = answer.result else { return None };
+        let response = self.streams.append(futures_util::stream::iter(parts)).await.ok()?.into_inner();
+        let Some(append_resp::Result::Success(done)) = response.result else { return None };
         match done.position_option? {
             append_resp::success::PositionOption::Position(position) => Some(position.commit_position),
             append_resp::success::PositionOption::NoPosition(_) => None,

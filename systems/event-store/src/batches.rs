@@ -38,7 +38,7 @@ const APPENDS_PER_YIELD: u64 = 20;
 /// The maximum length of an invalid correlation ID that is still echoed in the error response.
 const MAX_ID_LEN: usize = 64;
 
-type Answer = Result<BatchAppendResp, Status>;
+type BatchResult = Result<BatchAppendResp, Status>;
 
 /// Executes a call's appends, and returns the response stream. Dropping the stream cancels the call.
 pub(crate) fn answers(
@@ -46,12 +46,12 @@ pub(crate) fn answers(
     messages: Streaming<BatchAppendReq>,
     writer: Writer,
     redirect: Redirect,
-) -> impl Stream<Item = Answer> {
+) -> impl Stream<Item = BatchResult> {
     let (sender, receiver) = mpsc::channel(MAX_IN_FLIGHT);
     let call = AbortOnDropHandle::new(tokio::spawn(run_call(caller, messages, writer, redirect, sender)));
-    ReceiverStream::new(receiver).map(move |answer| {
+    ReceiverStream::new(receiver).map(move |response| {
         let _call = &call;
-        answer
+        response
     })
 }
 
@@ -60,14 +60,14 @@ async fn run_call(
     messages: Streaming<BatchAppendReq>,
     writer: Writer,
     redirect: Redirect,
-    answers: mpsc::Sender<Answer>,
+    responses: mpsc::Sender<BatchResult>,
 ) {
     let mut call = Call { messages, collected: Collected::new(&writer), begun: 0 };
     let writer = &writer;
     let redirect = &redirect;
-    let answers = &answers;
+    let responses = &responses;
     let appends = stream::try_unfold(&mut call, |call| async move {
-        let ready = call.next(writer, answers).await?;
+        let ready = call.next(writer, responses).await?;
         Ok::<_, Status>(ready.map(|ready| (ready, call)))
     });
     // Start the appends in arrival order, and run them concurrently. An error ends the input, and is saved
@@ -78,23 +78,23 @@ async fn run_call(
     // An error ends the call, so send it after the responses to all earlier appends.
     if let Some(why) = error {
         // Ignore a send failure, which means that the client has disconnected.
-        let _ = answers.send(Err(why)).await;
+        let _ = responses.send(Err(why)).await;
     }
 }
 
 /// Executes an append, and queues its response.
 async fn answer(caller: &Caller, writer: &Writer, redirect: &Redirect, (batch, place, memory): Ready) {
-    let answer = match append(caller, writer, batch).await {
-        Ok(answer) => Ok(answer),
+    let response = match append(caller, writer, batch).await {
+        Ok(response) => Ok(response),
         Err(why) => Err(Box::pin(redirect.apply(why)).await),
     };
     drop(memory);
-    place.send(answer);
+    place.send(response);
 }
 
 /// An append with its response slot and its memory reservation. The batch is boxed, because each nested
 /// future would otherwise hold a copy.
-type Ready = (Box<Batch>, mpsc::OwnedPermit<Answer>, Option<tokio::sync::OwnedSemaphorePermit>);
+type Ready = (Box<Batch>, mpsc::OwnedPermit<BatchResult>, Option<tokio::sync::OwnedSemaphorePermit>);
 
 /// The state for reading the request stream of one `BatchAppend` call.
 struct Call {
@@ -113,7 +113,7 @@ impl Call {
     async fn next(
         &mut self,
         writer: &Writer,
-        answers: &mpsc::Sender<Answer>,
+        responses: &mpsc::Sender<BatchResult>,
     ) -> Result<Option<Ready>, Status> {
         let Call { messages, collected, begun } = self;
         // Yield periodically, so that the start of a burst of appends can commit while the rest is decoded.
@@ -133,7 +133,7 @@ impl Call {
             }
             // Reserve memory last, so that an append never holds a reservation while waiting for its client.
             let ready = async {
-                let place = answers.clone().reserve_owned().await.ok()?;
+                let place = responses.clone().reserve_owned().await.ok()?;
                 Some((place, writer.reserve_memory(batch.size).await))
             };
             let Some((place, memory)) = collected.share.wait(ready).await? else { return Ok(None) };
@@ -177,7 +177,7 @@ fn late(why: &str) -> Error {
 /// Fails without appending if no leader is known. This must end the call, because clients don't try another
 /// node if the error is inside a response. An invalid login also ends the call, because clients only send
 /// credentials when they open one.
-async fn append(caller: &Caller, writer: &Writer, mut batch: Box<Batch>) -> Answer {
+async fn append(caller: &Caller, writer: &Writer, mut batch: Box<Batch>) -> BatchResult {
     use batch_append_resp::ExpectedStreamPosition as Echo;
     use batch_append_resp::success::{CurrentRevisionOption, PositionOption};
     let mut options = batch.options.take().unwrap_or_default();

@@ -91,8 +91,8 @@ impl Redirect {
     async fn leads(&self, node: NodeId, url: String) -> Option<EndPoint> {
         let endpoint = Endpoint::from(node::urls::uri(&url).ok()?);
         let channel = tls::channel(endpoint, self.tls.as_ref()).await.ok()?;
-        let answer = MaintenanceClient::new(channel).status(StatusRequest {}).await.ok()?.into_inner();
-        let is_it = answer.header.is_some_and(|header| header.member_id == self.ids.member(node));
-        (is_it && answer.leader == self.ids.member(node)).then(|| end_point(&url))?
+        let response = MaintenanceClient::new(channel).status(StatusRequest {}).await.ok()?.into_inner();
+        let is_it = response.header.is_some_and(|header| header.member_id == self.ids.member(node));
+        (is_it && response.leader == self.ids.member(node)).then(|| end_point(&url))?
     }
 }

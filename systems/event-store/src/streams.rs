@@ -34,7 +34,7 @@ pub(crate) struct Service {
 }
 
 /// The response stream of a gRPC call.
-pub(crate) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+pub(crate) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Service {
     async fn delete_stream(
@@ -53,14 +53,14 @@ impl Service {
 
 #[tonic::async_trait]
 impl Streams for Service {
-    type ReadStream = Answers<ReadResp>;
-    type BatchAppendStream = Answers<BatchAppendResp>;
+    type ReadStream = ResponseStream<ReadResp>;
+    type BatchAppendStream = ResponseStream<BatchAppendResp>;
 
     async fn read(&self, request: Request<ReadReq>) -> Result<Response<Self::ReadStream>, Status> {
         let is_fresh = requires_leader(&request);
         let caller = caller(&request);
         match self.reader.clone().read(caller, request.into_inner(), is_fresh).await {
-            Ok(answers) => Ok(Response::new(Box::pin(answers))),
+            Ok(responses) => Ok(Response::new(Box::pin(responses))),
             Err(why) => Err(self.redirect.apply(why).await),
         }
     }
@@ -147,9 +147,9 @@ impl Streams for Service {
         request: Request<Streaming<BatchAppendReq>>,
     ) -> Result<Response<Self::BatchAppendStream>, Status> {
         let caller = caller(&request);
-        let answers =
+        let responses =
             batches::answers(caller, request.into_inner(), self.writer.clone(), self.redirect.clone());
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(responses)))
     }
 }
 

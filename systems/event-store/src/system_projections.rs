@@ -11,7 +11,7 @@ use wire::event_store::client::projections::projections_server::Projections;
 use wire::event_store::client::projections::statistics_resp::Details;
 use wire::event_store::client::projections::{NamedReq, StatisticsResp};
 
-use crate::streams::Answers;
+use crate::streams::ResponseStream;
 
 const NAMES: [&str; 3] = ["$by_category", "$by_event_type", "$streams"];
 
@@ -45,7 +45,7 @@ fn reject_change(request: Request<NamedReq>) -> Result<Response<Empty>, Status> 
 
 #[tonic::async_trait]
 impl Projections for SystemProjections {
-    type StatisticsStream = Answers<StatisticsResp>;
+    type StatisticsStream = ResponseStream<StatisticsResp>;
 
     async fn enable(&self, request: Request<NamedReq>) -> Result<Response<Empty>, Status> {
         stateless(request)

@@ -90,7 +90,7 @@ struct Turn<M: StateMachine> {
 /// Why the loop ends.
 enum Stop {
     /// The node was asked to stop.
-    Asked,
+    Requested,
     /// The disk thread has exited, so pending operations will never complete.
     NoDisk,
 }
@@ -110,7 +110,7 @@ impl<M: Machine> EventLoop<M> {
             }
             match self.wait(&mut signals, &mut turn).await {
                 Ok(()) => {}
-                Err(Stop::Asked) => return self.close(effects).await,
+                Err(Stop::Requested) => return self.close(effects).await,
                 Err(Stop::NoDisk) => return End::Broken,
             }
             now = self.clock.now();
@@ -129,12 +129,12 @@ impl<M: Machine> EventLoop<M> {
         tokio::select! {
             biased;
             signal = signals.next() => match signal {
-                Signal::Stop => return Err(Stop::Asked),
+                Signal::Stop => return Err(Stop::Requested),
                 Signal::Removed => turn.removed = true,
                 Signal::Alarm => {}
             },
             report = self.reports.recv() => turn.reports.push(report.ok_or(Stop::NoDisk)?),
-            taken = self.queue.recv_many(&mut turn.requests, MAX_REQUESTS) => if taken == 0 { return Err(Stop::Asked) },
+            taken = self.queue.recv_many(&mut turn.requests, MAX_REQUESTS) => if taken == 0 { return Err(Stop::Requested) },
         }
         while let Ok(report) = self.reports.try_recv() {
             turn.reports.push(report);

@@ -160,9 +160,9 @@ impl<M: StateMachine> Handle<M> {
     /// Runs `look` on this node's local state. `look` must not block. Waits while the queue is full, and
     /// returns `None` if the node has stopped.
     pub async fn inspect<T: Send + 'static>(&self, look: impl FnOnce(&M) -> T + Send + 'static) -> Option<T> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.queue.send(Request::Inspect(Box::new(|machine| drop(reply.send(look(machine)))))).await.ok()?;
-        answer.await.ok()
+        response.await.ok()
     }
 
     /// Takes a snapshot on this node, and removes the files that it makes obsolete. The node keeps serving
@@ -315,9 +315,9 @@ impl<M: StateMachine> Handle<M> {
         request: impl FnOnce(oneshot::Sender<Outcome<M::Reply>>) -> Request<M>,
         gone: Outcome<M::Reply>,
     ) -> Outcome<M::Reply> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         match self.queue.try_send(request(reply)) {
-            Ok(()) => answer.await.unwrap_or(gone),
+            Ok(()) => response.await.unwrap_or(gone),
             Err(TrySendError::Full(_)) => {
                 self.shared.counters.rejected_calls.add(1);
                 Outcome::Failed(Failed::Busy)

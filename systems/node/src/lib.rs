@@ -102,7 +102,7 @@ pub use handle::{Handle, Machine, ReclaimError};
 pub use http::{Connections, Http};
 pub use memory::memory;
 pub use metrics::MetricsPage;
-pub use roster::{Answers, Roster, RosterError, rosters};
+pub use roster::{Roster, RosterError, RosterResponses, rosters};
 pub use security::{
     Admission, CallerError, Generation, OpenPeerPortError, Password, PeerCredentials, RejectedError,
     Security, Transition, TransitionFlags, TransitionFlagsError, warn_if_exposed,

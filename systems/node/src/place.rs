@@ -225,11 +225,11 @@ async fn place_in_new_cluster(
 ) -> Result<Place, Misplaced> {
     let members = &plan.members;
     let cluster = members.token().to_owned();
-    let answers = ask_all(&cluster, &plan.others(), &plan.detours, security).await;
+    let responses = ask_all(&cluster, &plan.others(), &plan.detours, security).await;
     // Fail if no peer responded and one rejected our password or certificate. That peer might know that this
     // member has run before and lost its data, which is only checked on the first start.
-    check_admitted(&answers)?;
-    let (rosters, _) = answers;
+    check_admitted(&responses)?;
+    let (rosters, _) = responses;
     for roster in rosters {
         let node = plan.node;
         let url = plan.peer_urls[0].clone();

@@ -62,7 +62,7 @@ pub struct RosterError {
 }
 
 /// Fails if no node returned a list and at least one rejected this node's password or TLS setup.
-pub(crate) fn check_admitted((rosters, errors): &Answers) -> Result<(), RosterError> {
+pub(crate) fn check_admitted((rosters, errors): &RosterResponses) -> Result<(), RosterError> {
     match errors.iter().find(|(code, _)| *code == REJECTED) {
         Some((_, why)) if rosters.is_empty() => Err(RosterError { why: why.clone(), strangers: false }),
         _ => Ok(()),
@@ -84,9 +84,9 @@ pub(crate) async fn ask_until(
 ) -> Result<Roster, RosterError> {
     let start = Instant::now();
     loop {
-        let answers = ask_all(cluster, peers, detours, security).await;
-        check_admitted(&answers)?;
-        let (rosters, errors) = answers;
+        let responses = ask_all(cluster, peers, detours, security).await;
+        check_admitted(&responses)?;
+        let (rosters, errors) = responses;
         let known = rosters.len();
         if let Some(fresh) = rosters.into_iter().find(|roster| roster.fresh) {
             return Ok(fresh);
@@ -105,14 +105,14 @@ pub(crate) async fn ask_until(
 }
 
 /// The member lists that nodes returned, including stale lists, and the errors from the other nodes.
-pub type Answers = (Vec<Roster>, Vec<(Code, String)>);
+pub type RosterResponses = (Vec<Roster>, Vec<(Code, String)>);
 
 /// Requests the member list from all `peers` concurrently, without retrying.
 pub fn rosters<'a>(
     cluster: &'a str,
     peers: &'a [String],
     detours: &'a BTreeMap<String, Uri>,
-) -> BoxFuture<'a, Answers> {
+) -> BoxFuture<'a, RosterResponses> {
     Box::pin(async { ask_all(cluster, peers, detours, &Security::default()).await })
 }
 
@@ -121,13 +121,14 @@ pub(crate) async fn ask_all(
     peers: &[String],
     detours: &BTreeMap<String, Uri>,
     security: &Security,
-) -> Answers {
-    let answers: FuturesUnordered<_> = peers.iter().map(|url| ask(cluster, url, detours, security)).collect();
+) -> RosterResponses {
+    let responses: FuturesUnordered<_> =
+        peers.iter().map(|url| ask(cluster, url, detours, security)).collect();
     let mut rosters = Vec::new();
     let mut errors = Vec::new();
-    for answer in answers.collect::<Vec<_>>().await {
-        match answer {
-            Ok(answer) => rosters.push(read(answer)),
+    for response in responses.collect::<Vec<_>>().await {
+        match response {
+            Ok(response) => rosters.push(read(response)),
             Err(why) => errors.push(why),
         }
     }
@@ -146,7 +147,7 @@ async fn ask(
     };
     let calling = security.dial(&route, |credentials| call(cluster, &route, security, credentials));
     match tokio::time::timeout(REQUEST_TIMEOUT, calling).await {
-        Ok(answer) => answer.map_err(|status| (status.code(), format!("{url}: {}", status.message()))),
+        Ok(response) => response.map_err(|status| (status.code(), format!("{url}: {}", status.message()))),
         Err(_) => Err((Code::DeadlineExceeded, format!("{url}: no response"))),
     }
 }
@@ -167,11 +168,11 @@ async fn call(
         .into_inner())
 }
 
-fn read(answer: RosterResponse) -> Roster {
+fn read(response: RosterResponse) -> Roster {
     let member = |member: wire::peer::RosterMember| {
         Some((NodeId(u16::try_from(member.node).ok()?), member.about.unwrap_or_default()))
     };
-    let members = answer.members.into_iter().filter_map(member).collect();
-    let last = NodeId(u16::try_from(answer.last).unwrap_or(u16::MAX));
-    Roster { cluster: answer.cluster, fresh: !answer.stale, members, last }
+    let members = response.members.into_iter().filter_map(member).collect();
+    let last = NodeId(u16::try_from(response.last).unwrap_or(u16::MAX));
+    Roster { cluster: response.cluster, fresh: !response.stale, members, last }
 }

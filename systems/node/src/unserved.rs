@@ -43,8 +43,9 @@ type Response = http::Response<Body>;
 
 /// The future that awaits the inner service's response and passes it to `named`. The type is spelled out to
 /// avoid boxing a future for every call.
-type Asked<F, E> = Map<Join<F, Ready<Context>>, fn((Result<Response, E>, Context)) -> Result<Response, E>>;
-type Answer<F, E> = Either<Asked<F, E>, Ready<Result<Response, E>>>;
+type InnerFuture<F, E> =
+    Map<Join<F, Ready<Context>>, fn((Result<Response, E>, Context)) -> Result<Response, E>>;
+type ResponseFuture<F, E> = Either<InnerFuture<F, E>, Ready<Result<Response, E>>>;
 /// The request's path (`None` for a `GET`), and the server's name.
 type Context = (Option<PathAndQuery>, &'static str);
 
@@ -54,7 +55,7 @@ where
 {
     type Response = Response;
     type Error = S::Error;
-    type Future = Answer<S::Future, S::Error>;
+    type Future = ResponseFuture<S::Future, S::Error>;
 
     fn poll_ready(&mut self, context: &mut task::Context<'_>) -> Poll<Result<(), S::Error>> {
         self.0.poll_ready(context)
@@ -70,8 +71,8 @@ where
         }
         let path = request.uri().path_and_query().filter(|_| request.method() != Method::GET);
         let context = future::ready((path.cloned(), self.1));
-        let answer = future::join(self.0.call(request), context);
-        Either::Left(answer.map(|(answer, context)| Ok(named(&context, answer?))))
+        let response = future::join(self.0.call(request), context);
+        Either::Left(response.map(|(response, context)| Ok(named(&context, response?))))
     }
 }
 

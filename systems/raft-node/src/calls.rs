@@ -157,13 +157,13 @@ pub(crate) struct Counted<S>(pub(crate) S, pub(crate) Arc<Calls>);
 
 /// A response paired with its call's metrics guard. Naming this type lets the service return an unboxed
 /// future.
-type Answered<E> = (Result<Response, E>, Option<Call>);
-type Answer<F, E> = Map<Join<F, Ready<Option<Call>>>, fn(Answered<E>) -> Result<Response, E>>;
+type MeteredResponse<E> = (Result<Response, E>, Option<Call>);
+type ResponseFuture<F, E> = Map<Join<F, Ready<Option<Call>>>, fn(MeteredResponse<E>) -> Result<Response, E>>;
 
 impl<S: Service<http::Request<Body>, Response = Response>> Service<http::Request<Body>> for Counted<S> {
     type Response = Response;
     type Error = S::Error;
-    type Future = Answer<S::Future, S::Error>;
+    type Future = ResponseFuture<S::Future, S::Error>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.0.poll_ready(context)

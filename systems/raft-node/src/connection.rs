@@ -156,15 +156,15 @@ mod tests {
     use crate::outgoing::{self, Budget};
 
     /// A service that returns a large response to every request.
-    struct LongAnswers(Budget);
+    struct LongResponses(Budget);
 
     #[tonic::async_trait]
-    impl Lock for LongAnswers {
+    impl Lock for LongResponses {
         async fn lock(
             &self,
             request: Request<pb::LockRequest>,
         ) -> Result<Response<pb::LockResponse>, Status> {
-            let key = vec![b'x'; ANSWER_SIZE].into();
+            let key = vec![b'x'; RESPONSE_SIZE].into();
             let answer = pb::LockResponse { key, ..pb::LockResponse::default() };
             self.0.answer(&Unsent::of(request.extensions()), answer)
         }
@@ -178,14 +178,14 @@ mod tests {
     }
 
     /// The response size in bytes.
-    const ANSWER_SIZE: usize = 4 << 20;
+    const RESPONSE_SIZE: usize = 4 << 20;
     /// The client's flow control window in bytes.
     const WINDOW: u32 = 64 << 10;
 
     fn serve(budget: Budget, socket: DuplexStream) {
         let served = Server::builder()
             .layer(tower::util::MapResponseLayer::new(outgoing::hold))
-            .add_service(LockServer::new(LongAnswers(budget)))
+            .add_service(LockServer::new(LongResponses(budget)))
             .serve_with_incoming(futures_util::stream::iter([Ok::<_, io::Error>(Connection::new(
                 socket,
                 Client::default(),
@@ -231,7 +231,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stalled_client_is_disconnected_and_frees_its_budget() {
-        let budget = Budget::of(ANSWER_SIZE + ANSWER_SIZE / 2);
+        let budget = Budget::of(RESPONSE_SIZE + RESPONSE_SIZE / 2);
         let (mut stalling, mut other) = (client(&budget).await, client(&budget).await);
         let first = ask(&mut stalling).await;
         assert!(!is_rejected(&first));
@@ -241,12 +241,12 @@ mod tests {
         assert!(!is_rejected(&answer), "the budget is free again");
         assert!(first.into_body().collect().await.is_err(), "the first client was disconnected");
         let whole = answer.into_body().collect().await.expect("a client that reads gets everything");
-        assert!(whole.to_bytes().len() > ANSWER_SIZE);
+        assert!(whole.to_bytes().len() > RESPONSE_SIZE);
     }
 
     #[tokio::test(start_paused = true)]
     async fn slow_client_gets_everything() {
-        let budget = Budget::of(2 * ANSWER_SIZE);
+        let budget = Budget::of(2 * RESPONSE_SIZE);
         let mut slow = client(&budget).await;
         let mut body = ask(&mut slow).await.into_body();
         let (begin, mut got) = (Instant::now(), 0);
@@ -257,7 +257,7 @@ mod tests {
                     .await;
             }
         }
-        assert!(got > ANSWER_SIZE);
+        assert!(got > RESPONSE_SIZE);
         assert!(begin.elapsed() > CHECK_EVERY, "it took long: {:?}", begin.elapsed());
     }
 }

@@ -83,9 +83,9 @@ impl Raft {
     /// Checks that a quorum of the new voters has responded recently.
     fn check_live_quorum(&self, leader: &Leader, next: &Membership) -> Result<(), Unchanged> {
         let own = self.config.id;
-        let answers =
+        let responses =
             |node: NodeId| node == own || leader.followers.get(&node).is_some_and(Progress::heard_lately);
-        let heard: BTreeSet<NodeId> = next.voters().iter().filter(|node| answers(*node)).collect();
+        let heard: BTreeSet<NodeId> = next.voters().iter().filter(|node| responses(*node)).collect();
         let alone = self.log.membership().voters().len() == 1;
         if alone || next.voters().decide(&heard) {
             return Ok(());

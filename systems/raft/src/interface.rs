@@ -118,7 +118,7 @@ pub struct Output {
     /// replaces the previous offer. If the download fails, the leader repeats its offer.
     pub fetch: Option<Offer>,
     /// Results for this node's clients.
-    pub answer: Vec<Answer>,
+    pub answer: Vec<ClientResponse>,
     /// Timers to start or restart.
     pub arm: Timers,
     /// An inconsistency that can't occur in a correct cluster. The caller must stop the node. It must not
@@ -128,7 +128,7 @@ pub struct Output {
 
 /// The result of a proposal, read or leadership transfer from one of this node's clients.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Answer {
+pub enum ClientResponse {
     /// This node is the leader and has appended the entry. If the entry is committed, it appears in `apply`.
     Accepted {
         /// The ID of the accepted proposal.

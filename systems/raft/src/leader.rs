@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use crate::entry::{Entry, Payload, Proposal, Request, Suffix, Wanted};
 use crate::ids::{EntryId, Index, NodeId, RequestId};
-use crate::interface::{Answer, Diverged, Output, RequestError, Timer, Unchanged};
+use crate::interface::{ClientResponse, Diverged, Output, RequestError, Timer, Unchanged};
 use crate::lease::LeaderLease;
 use crate::membership::Membership;
 use crate::message::Message;
@@ -79,7 +79,7 @@ impl Raft {
         match origin {
             Some(node) if !ids.is_empty() => self.send_now(node, Message::Rejected { ids, why }, out),
             Some(_) => {}
-            None => out.answer.extend(ids.into_iter().map(|id| Answer::Rejected { id, why })),
+            None => out.answer.extend(ids.into_iter().map(|id| ClientResponse::Rejected { id, why })),
         }
     }
 
@@ -88,7 +88,7 @@ impl Raft {
         match self.leader() {
             Some(leader) if leader == self.config.id => self.append_proposals(None, proposals, out),
             Some(leader) => {
-                out.answer.extend(ids().map(|id| Answer::Forwarded { id, to: leader }));
+                out.answer.extend(ids().map(|id| ClientResponse::Forwarded { id, to: leader }));
                 for proposals in batches(proposals, self.config.append_bytes) {
                     self.send_now(leader, Message::Forward { proposals }, out);
                 }
@@ -145,7 +145,7 @@ impl Raft {
         // forwarding node sees their entries when it applies the log.
         if origin.is_none() {
             out.answer.extend(entries.iter().filter_map(|(entry, request)| {
-                request.map(|request| Answer::Accepted { id: request.id, entry: *entry })
+                request.map(|request| ClientResponse::Accepted { id: request.id, entry: *entry })
             }));
         }
     }

@@ -63,8 +63,8 @@ pub use checkpoint::Checkpoint;
 pub use entry::{Command, Entry, Payload, Proposal, Request, Suffix, Wanted};
 pub use ids::{EntryId, Index, Mono, NodeId, Now, RequestId, SessionId, Term, Wall};
 pub use interface::{
-    Answer, Diverged, HardState, Input, Offer, Output, Persist, PersistId, RequestError, Role, Timer, Timers,
-    Unchanged,
+    ClientResponse, Diverged, HardState, Input, Offer, Output, Persist, PersistId, RequestError, Role, Timer,
+    Timers, Unchanged,
 };
 pub use invariants::{Invariants, Property, Violation};
 pub use lease::Lease;

@@ -19,7 +19,7 @@
 use std::collections::BTreeMap;
 
 use crate::ids::{Index, NodeId, RequestId};
-use crate::interface::{Answer, Output, RequestError};
+use crate::interface::{ClientResponse, Output, RequestError};
 use crate::message::Message;
 use crate::raft::{Raft, Standing};
 use crate::rules;
@@ -66,7 +66,7 @@ impl Raft {
         match self.leader() {
             Some(leader) if leader == self.config.id => self.start_read(None, ids, out),
             Some(leader) => {
-                out.answer.extend(ids.iter().map(|id| Answer::Forwarded { id: *id, to: leader }));
+                out.answer.extend(ids.iter().map(|id| ClientResponse::Forwarded { id: *id, to: leader }));
                 self.send_now(leader, Message::ForwardRead { ids }, out);
             }
             None => self.reject(None, ids, RequestError::NoLeader, out),
@@ -185,7 +185,7 @@ impl Raft {
     fn release_reads(&self, origin: Option<NodeId>, ids: Vec<RequestId>, index: Index, out: &mut Output) {
         match origin {
             Some(node) => self.send_now(node, Message::ReadAt { ids, index }, out),
-            None => out.answer.extend(ids.into_iter().map(|id| Answer::ReadAt { id, index })),
+            None => out.answer.extend(ids.into_iter().map(|id| ClientResponse::ReadAt { id, index })),
         }
     }
 }

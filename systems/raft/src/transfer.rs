@@ -10,7 +10,7 @@
 //! stops using its lease for the rest of the term.
 
 use crate::ids::{NodeId, RequestId};
-use crate::interface::{Answer, Output, RequestError, Timer};
+use crate::interface::{ClientResponse, Output, RequestError, Timer};
 use crate::leader::Leader;
 use crate::message::Message;
 use crate::raft::{Raft, Standing};
@@ -36,7 +36,9 @@ impl Raft {
         let to = to.or_else(|| self.most_up_to_date_voter());
         match (self.leader(), to) {
             (None, _) => self.reject(None, vec![id], RequestError::NoLeader, out),
-            (Some(leader), Some(to)) if leader == to => out.answer.push(Answer::Transferred { id, to }),
+            (Some(leader), Some(to)) if leader == to => {
+                out.answer.push(ClientResponse::Transferred { id, to });
+            }
             (Some(leader), _) if leader != self.config.id => {
                 self.reject(None, vec![id], RequestError::NotLeader, out);
             }
@@ -95,7 +97,8 @@ impl Raft {
         if leader == self.config.id {
             self.reject(None, transfer.ids, RequestError::Untransferred, out);
         } else {
-            out.answer.extend(transfer.ids.into_iter().map(|id| Answer::Transferred { id, to: leader }));
+            out.answer
+                .extend(transfer.ids.into_iter().map(|id| ClientResponse::Transferred { id, to: leader }));
         }
     }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use raft::machine::Attachment;
 use raft::{
-    Answer, Change, Checkpoint, Command, Diverged, Entry, EntryId, Envelope, Index, Input, Membership,
-    NodeId, RequestError, RequestId, Role, Term,
+    Change, Checkpoint, ClientResponse, Command, Diverged, Entry, EntryId, Envelope, Index, Input,
+    Membership, NodeId, RequestError, RequestId, Role, Term,
 };
 use wal::{Source, Ticket};
 
@@ -248,9 +248,9 @@ pub enum Noted<R> {
     /// An input was passed to the Raft core.
     Given(Input),
     /// These linearizable reads were submitted to the Raft core.
-    Asked(Vec<RequestId>),
+    ReadsSubmitted(Vec<RequestId>),
     /// The Raft core responded to a request.
-    Answered(Answer),
+    Responded(ClientResponse),
     /// This log entry was applied, with this result.
     Executed(Entry, Fate<R>),
     /// The state had this hash after the entry at this index was applied.

@@ -30,7 +30,7 @@ pub enum NotALinearization {
     OutOfOrder(u64),
     /// The model doesn't allow the op's result at this position.
     #[error("the op of index {0} cannot have returned its result there")]
-    WrongAnswer(u64),
+    WrongResult(u64),
 }
 
 /// Verifies the order of one key's ops, given as indexes into `spans`.
@@ -53,7 +53,7 @@ pub(crate) fn verify_order<M: Model>(
         }
         latest_start = latest_start.max(span.from());
         if !apply(model, &mut states, span) {
-            return Err(NotALinearization::WrongAnswer(span.from()));
+            return Err(NotALinearization::WrongResult(span.from()));
         }
     }
     match spans.iter().zip(placed).find(|(span, placed)| !span.is_open() && !placed) {

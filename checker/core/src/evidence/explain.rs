@@ -162,15 +162,15 @@ fn answered_op<O: Operation>(span: &Span<'_, O>, show: impl Fn(&O, &O::Ret) -> S
 
 /// Describes an op, such as "process 1's write 9 on n2 (index 37)".
 fn op_name<O: Operation>(span: &Span<'_, O>) -> String {
-    let asked = span.attempt.op.ask();
-    let value = if asked.value.is_null() { String::new() } else { format!(" {}", asked.value) };
-    format!("process {}'s {}{value}{} {}", span.attempt.process, asked.f, place("on", span), index(span))
+    let invocation = span.attempt.op.invocation();
+    let value = if invocation.value.is_null() { String::new() } else { format!(" {}", invocation.value) };
+    format!("process {}'s {}{value}{} {}", span.attempt.process, invocation.f, place("on", span), index(span))
 }
 
 /// Formats a response as the history records it: its `result` field if present, or else its `value`.
 pub(crate) fn written_answer<O: Operation>(op: &O, ret: &O::Ret) -> String {
-    let answered = op.answer(ret);
-    answered.result.unwrap_or(answered.value).to_string()
+    let completion = op.completion(ret);
+    completion.result.unwrap_or(completion.value).to_string()
 }
 
 /// Formats the op's node, such as " on n2". Empty if the node is unknown.
@@ -198,9 +198,10 @@ impl WitnessOp {
 /// Converts a span to a [`WitnessOp`].
 pub(crate) fn witness_op<O: Operation>(span: &Span<'_, O>, needed: bool, named: bool) -> WitnessOp {
     let Attempt { process, node, op, .. } = span.attempt;
-    let asked = op.ask();
-    let answered = span.ret().map(|ret| op.answer(ret));
-    let (value, result) = answered.map_or((asked.value, None), |answered| (answered.value, answered.result));
+    let invocation = op.invocation();
+    let completion = span.ret().map(|ret| op.completion(ret));
+    let (value, result) =
+        completion.map_or((invocation.value, None), |completion| (completion.value, completion.result));
     let standing = match span.to() {
         Some(_) => Standing::Acknowledged,
         None if span.attempt.failed() => Standing::Failed,
@@ -209,7 +210,7 @@ pub(crate) fn witness_op<O: Operation>(span: &Span<'_, O>, needed: bool, named: 
     WitnessOp {
         process: *process,
         node: *node,
-        f: asked.f,
+        f: invocation.f,
         value,
         result,
         invoked: span.from(),

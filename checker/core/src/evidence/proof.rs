@@ -58,12 +58,12 @@ fn missing_successes<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
 fn hidden_events<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     for attempt in &history.attempts {
         let is_of_all = matches!(&attempt.key, Some(key) if key.as_str() == ALL);
-        if is_of_all && attempt.ret().is_some() && attempt.op.ask().value.is_null() {
+        if is_of_all && attempt.ret().is_some() && attempt.op.invocation().value.is_null() {
             return None;
         }
     }
     for attempt in &history.attempts {
-        match attempt.op.ask().f.as_str() {
+        match attempt.op.invocation().f.as_str() {
             "append" | "read" => {}
             change @ ("delete" | "set-metadata") => {
                 return Some(format!(

@@ -26,7 +26,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use history::{Answered, Asked, Attempt, History, Operation, Unreadable};
+use history::{Attempt, Completion, History, Invocation, Operation, Unreadable};
 use nemesis::{Fault, Skew};
 use serde_json::{Value, json};
 
@@ -76,45 +76,45 @@ pub struct Losses {
 impl Operation for Op {
     type Ret = Ret;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let (f, value) = match *self {
             Op::Add(value) => ("add", interned::value(value)),
             Op::Read => ("read", Value::Null),
             Op::Losses => ("losses", Value::Null),
         };
-        Asked { f: f.to_owned(), value }
+        Invocation { f: f.to_owned(), value }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        match asked.f.as_str() {
-            "add" => match interned::number(&asked.value) {
+    fn read_invocation(invocation: &Invocation) -> Result<Op, Unreadable> {
+        match invocation.f.as_str() {
+            "add" => match interned::number(&invocation.value) {
                 Some(value) => Ok(Op::Add(value)),
-                None => Err(bad_value("add", "one value, such as 7 or \"a\"", &asked.value)),
+                None => Err(bad_value("add", "one value, such as 7 or \"a\"", &invocation.value)),
             },
-            "read" if asked.value.is_null() => Ok(Op::Read),
-            "losses" if asked.value.is_null() => Ok(Op::Losses),
-            "read" | "losses" => Err(bad_value(&asked.f, "null in its invocation", &asked.value)),
+            "read" if invocation.value.is_null() => Ok(Op::Read),
+            "losses" if invocation.value.is_null() => Ok(Op::Losses),
+            "read" | "losses" => Err(bad_value(&invocation.f, "null in its invocation", &invocation.value)),
             other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "add, read, losses" }),
         }
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
+    fn completion(&self, ret: &Ret) -> Completion {
         let value = match ret {
-            Ret::Added => self.ask().value,
+            Ret::Added => self.invocation().value,
             Ret::Elements(elements) => elements.iter().copied().map(interned::value).collect(),
             Ret::Losses(Losses { writes, unknown, window }) => {
                 json!({ "writes": writes, "unknown": unknown, "window": window })
             }
         };
-        Answered { value, result: None }
+        Completion { value, result: None }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
-        let value = &answered.value;
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
+        let value = &completion.value;
         match self {
-            Op::Add(_) => fields::no_result(self, answered)?,
-            Op::Read => fields::answer_in_value("read", answered)?,
-            Op::Losses => fields::answer_in_value("losses", answered)?,
+            Op::Add(_) => fields::no_result(self, completion)?,
+            Op::Read => fields::result_in_value("read", completion)?,
+            Op::Losses => fields::result_in_value("losses", completion)?,
         }
         let read = match self {
             Op::Add(asked) => {
@@ -135,7 +135,7 @@ impl Operation for Op {
             Op::Read => "a list of values",
             Op::Losses => r#"like {"writes":2,"unknown":0,"window":100}"#,
         };
-        read.ok_or_else(|| bad_value(&self.ask().f, expected, value))
+        read.ok_or_else(|| bad_value(&self.invocation().f, expected, value))
     }
 
     /// `losses` doesn't count as a read, because it returns no elements.
@@ -159,7 +159,7 @@ impl Checker<Op, Ret> for AsyncSet {
     fn time_use(&self, op: &Op) -> TimeUse {
         // Timestamps are needed only to check the time window in which writes may be lost, and only a
         // `losses` op reports that window.
-        if op.ask().f == "losses" { TimeUse::Required } else { TimeUse::None }
+        if op.invocation().f == "losses" { TimeUse::Required } else { TimeUse::None }
     }
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {

@@ -14,7 +14,7 @@
 
 use std::sync::Arc;
 
-use history::{Answered, Asked, Operation, Unreadable};
+use history::{Completion, Invocation, Operation, Unreadable};
 use serde_json::{Value, json};
 
 use crate::engine::rules;
@@ -48,41 +48,41 @@ pub enum Ret {
 impl Operation for Op {
     type Ret = Ret;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let (f, value) = match *self {
             Op::Append(value) => ("append", interned::value(value)),
             Op::Read { from } => ("read", json!(from)),
         };
-        Asked { f: f.to_owned(), value }
+        Invocation { f: f.to_owned(), value }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        let number = || match asked.value.as_u64() {
+    fn read_invocation(invocation: &Invocation) -> Result<Op, Unreadable> {
+        let number = || match invocation.value.as_u64() {
             Some(number) => Ok(number),
-            None => Err(bad("value", &asked.f, "a number from 0", &asked.value)),
+            None => Err(bad("value", &invocation.f, "a number from 0", &invocation.value)),
         };
-        match asked.f.as_str() {
-            "append" => match interned::number(&asked.value) {
+        match invocation.f.as_str() {
+            "append" => match interned::number(&invocation.value) {
                 Some(value) => Ok(Op::Append(value)),
-                None => Err(bad("value", "append", "one value, such as 7 or \"a\"", &asked.value)),
+                None => Err(bad("value", "append", "one value, such as 7 or \"a\"", &invocation.value)),
             },
             "read" => Ok(Op::Read { from: number()? }),
             other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "append, read" }),
         }
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
+    fn completion(&self, ret: &Ret) -> Completion {
         let result = match ret {
             Ret::Offset(offset) => json!(offset),
             Ret::Values(values) => values.iter().copied().map(interned::value).collect(),
         };
-        Answered { value: self.ask().value, result: Some(result) }
+        Completion { value: self.invocation().value, result: Some(result) }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
-        let Answered { value, result } = answered;
-        let Asked { f, value: asked } = self.ask();
-        if !value.is_null() && interned::number(value) != interned::number(&asked) {
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
+        let Completion { value, result } = completion;
+        let Invocation { f, value: invocation } = self.invocation();
+        if !value.is_null() && interned::number(value) != interned::number(&invocation) {
             return Err(bad("value", &f, "the same as in its invocation, or null", value));
         }
         let found = result.as_ref().unwrap_or(&Value::Null);
@@ -96,12 +96,12 @@ impl Operation for Op {
         ret.ok_or_else(|| bad("result", &f, expected, found))
     }
 
-    fn is_impossible(&self, answered: &Answered) -> bool {
-        let has_expected_type = answered.result.as_ref().is_some_and(|result| match self {
+    fn is_impossible(&self, completion: &Completion) -> bool {
+        let has_expected_type = completion.result.as_ref().is_some_and(|result| match self {
             Op::Append(_) => result.is_i64(),
             Op::Read { .. } => is_list(result),
         });
-        has_expected_type && fields::same_argument(self, answered).is_ok()
+        has_expected_type && fields::same_argument(self, completion).is_ok()
     }
 }
 

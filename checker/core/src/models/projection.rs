@@ -16,7 +16,7 @@
 
 use std::sync::Arc;
 
-use history::{Answered, Asked, History, Key, Operation, Unreadable};
+use history::{Completion, History, Invocation, Key, Operation, Unreadable};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::{Value, json};
 
@@ -86,22 +86,22 @@ fn transfer(event: &Value, from: &Value, to: &Value, amount: &Value) -> Option<T
 impl Operation for Op {
     type Ret = Ret;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         match self {
-            Op::Transfer(Transfer { event, from, to, amount }) => Asked {
+            Op::Transfer(Transfer { event, from, to, amount }) => Invocation {
                 f: "transfer".to_owned(),
                 value: json!({ "event": event, "from": from, "to": to, "amount": amount }),
             },
-            Op::Query { after } => Asked {
+            Op::Query { after } => Invocation {
                 f: "query".to_owned(),
                 value: after.map_or(Value::Null, |after| json!({ "after": after })),
             },
         }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        let value = &asked.value;
-        match asked.f.as_str() {
+    fn read_invocation(invocation: &Invocation) -> Result<Op, Unreadable> {
+        let value = &invocation.value;
+        match invocation.f.as_str() {
             "transfer" => transfer(&value["event"], &value["from"], &value["to"], &value["amount"])
                 .map(Op::Transfer)
                 .ok_or_else(|| bad("value", "transfer", TRANSFER, value)),
@@ -116,38 +116,38 @@ impl Operation for Op {
         }
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
+    fn completion(&self, ret: &Ret) -> Completion {
         match ret {
             Ret::Appended { position } => {
-                Answered { value: self.ask().value, result: Some(json!({ "position": position })) }
+                Completion { value: self.invocation().value, result: Some(json!({ "position": position })) }
             }
             Ret::Balance { balance, position } => {
-                Answered { value: json!(balance), result: Some(json!({ "position": position })) }
+                Completion { value: json!(balance), result: Some(json!({ "position": position })) }
             }
             Ret::Transfers(all) => {
                 let one = |(position, Transfer { event, from, to, amount }): &(u64, Transfer)| {
                     json!([position, event, from, to, amount])
                 };
-                Answered { value: all.iter().map(one).collect(), result: None }
+                Completion { value: all.iter().map(one).collect(), result: None }
             }
         }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
-        let value = &answered.value;
-        let result = answered.result.as_ref().unwrap_or(&Value::Null);
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
+        let value = &completion.value;
+        let result = completion.result.as_ref().unwrap_or(&Value::Null);
         let position = || {
             let position = result["position"].as_u64();
-            position.ok_or_else(|| bad("result", &self.ask().f, r#"like {"position":19}"#, result))
+            position.ok_or_else(|| bad("result", &self.invocation().f, r#"like {"position":19}"#, result))
         };
         if let Op::Transfer(_) = self {
-            fields::same_argument(self, answered)?;
+            fields::same_argument(self, completion)?;
             return Ok(Ret::Appended { position: position()? });
         }
         if let Some(balance) = value.as_i64() {
             return Ok(Ret::Balance { balance, position: position()? });
         }
-        fields::answer_in_value("query", answered)?;
+        fields::result_in_value("query", completion)?;
         let one = |row: &Value| match &row.as_array()?[..] {
             [position, event, from, to, amount] => {
                 Some((position.as_u64()?, transfer(event, from, to, amount)?))
@@ -630,8 +630,8 @@ mod tests {
             (Op::Query { after: None }, Ret::Balance { balance: -5, position: 9 }),
             (Op::Query { after: Some(4) }, all),
         ] {
-            let read = Op::read_ask(&op.ask()).unwrap();
-            assert_eq!((&read, read.read_answer(&op.answer(&ret)).unwrap()), (&op, ret));
+            let read = Op::read_invocation(&op.invocation()).unwrap();
+            assert_eq!((&read, read.read_completion(&op.completion(&ret)).unwrap()), (&op, ret));
         }
     }
 }

@@ -200,7 +200,7 @@ fn no_model_drops_what_could_change_the_verdict() {
 
 #[test]
 fn misplaced_response_is_not_blamed_on_the_system() {
-    let answer = |value, result| history::Answered { value, result: Some(result) };
+    let answer = |value, result| history::Completion { value, result: Some(result) };
     assert!(!set::Op::Read.is_impossible(&answer(json!([]), json!([1]))));
     assert!(!bank::Op::Read.is_impossible(&answer(json!([1]), json!(false))));
     assert!(!unique_ids::Generate.is_impossible(&answer(Value::Null, json!(7))));

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use history::{Answered, Asked, History, Kind, Line, Operation, Pairing, Unreadable};
+use history::{Completion, History, Invocation, Kind, Line, Operation, Pairing, Unreadable};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
@@ -38,30 +38,30 @@ pub struct Id(pub u64);
 impl Operation for Generate {
     type Ret = Id;
 
-    fn ask(&self) -> Asked {
-        Asked { f: "generate".to_owned(), value: Value::Null }
+    fn invocation(&self) -> Invocation {
+        Invocation { f: "generate".to_owned(), value: Value::Null }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Generate, Unreadable> {
-        match asked.f.as_str() {
-            "generate" if asked.value.is_null() => Ok(Generate),
-            "generate" => Err(bad_value("generate", "null in its invocation", &asked.value)),
+    fn read_invocation(invocation: &Invocation) -> Result<Generate, Unreadable> {
+        match invocation.f.as_str() {
+            "generate" if invocation.value.is_null() => Ok(Generate),
+            "generate" => Err(bad_value("generate", "null in its invocation", &invocation.value)),
             other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "generate" }),
         }
     }
 
-    fn answer(&self, id: &Id) -> Answered {
-        Answered { value: interned::value(id.0), result: None }
+    fn completion(&self, id: &Id) -> Completion {
+        Completion { value: interned::value(id.0), result: None }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Id, Unreadable> {
-        fields::answer_in_value("generate", answered)?;
-        let id = interned::number(&answered.value).map(Id);
-        id.ok_or_else(|| bad_value("generate", "a number or a string", &answered.value))
+    fn read_completion(&self, completion: &Completion) -> Result<Id, Unreadable> {
+        fields::result_in_value("generate", completion)?;
+        let id = interned::number(&completion.value).map(Id);
+        id.ok_or_else(|| bad_value("generate", "a number or a string", &completion.value))
     }
 
-    fn is_impossible(&self, answered: &Answered) -> bool {
-        answered.value.is_null() && fields::answer_in_value("generate", answered).is_ok()
+    fn is_impossible(&self, completion: &Completion) -> bool {
+        completion.value.is_null() && fields::result_in_value("generate", completion).is_ok()
     }
 }
 

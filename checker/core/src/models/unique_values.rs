@@ -28,7 +28,7 @@ pub(super) fn repeated<'a, O: Operation, V: Eq + Hash>(
         let first = first_lines.insert(value(attempt)?, second)?;
         Some(Caveat::Uncheckable(format!(
             "each `{}` needs {what} of its own, and those at index {first} and {second} have the same",
-            attempt.op.ask().f
+            attempt.op.invocation().f
         )))
     })
 }

@@ -1,6 +1,6 @@
 //! A uniform view of the reads and writes on sets, lists, logs, streams, counters and registers.
 
-use history::{Asked, Attempt, History, Key, NodeId, Operation};
+use history::{Attempt, History, Invocation, Key, NodeId, Operation};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
@@ -30,7 +30,7 @@ pub enum Change {
 
 /// Returns the changes that an op requests. Empty if the op has no effect that can be checked against a read.
 pub fn changes<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<(Place, Change)> {
-    let Asked { f, value } = attempt.op.ask();
+    let Invocation { f, value } = attempt.op.invocation();
     let own = |change| ((attempt.key.clone(), None), change);
     match f.as_str() {
         "txn" => {
@@ -128,7 +128,7 @@ pub(super) fn last_reads<O: Operation>(
 /// Returns the places whose entire contents an op reads. A read of a log counts only if it starts at
 /// offset 0.
 pub fn places_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Place> {
-    let Asked { f, value } = attempt.op.ask();
+    let Invocation { f, value } = attempt.op.invocation();
     match f.as_str() {
         "txn" => read_steps(&value).map(|step| place_of_step(attempt, step)).collect(),
         "read" if value.is_null() || value == 0 => vec![(attempt.key.clone(), None)],
@@ -138,8 +138,8 @@ pub fn places_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Place> {
 
 /// Returns the value that an op read at each of its [`places_read`].
 pub fn contents_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Value> {
-    let Some(answer) = attempt.ret().map(|ret| attempt.op.answer(ret)) else { return Vec::new() };
-    if attempt.op.ask().f == "txn" {
+    let Some(answer) = attempt.ret().map(|ret| attempt.op.completion(ret)) else { return Vec::new() };
+    if attempt.op.invocation().f == "txn" {
         return read_steps(&answer.value).map(|step| step[2].clone()).collect();
     }
     vec![answer.result.unwrap_or(answer.value)]

@@ -3,7 +3,7 @@
 //! A checker stops at the first contradiction, so a stale read could hide these more serious anomalies. They
 //! need no search, and a single pass finds them all. Transactions are left to their own checker.
 
-use history::{Asked, Attempt, History, Key, Operation, Untyped};
+use history::{Attempt, History, Invocation, Key, Operation, Untyped};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
@@ -57,7 +57,7 @@ pub fn find_bad_results(history: &History<Untyped<'_>, ()>, initial: &Value) -> 
 
 /// Returns the value that a successful compare-and-set has replaced with a different one.
 pub(super) fn replaced<O: Operation>(op: &Attempt<O, O::Ret>) -> Option<Value> {
-    let Asked { f, value } = op.op.ask();
+    let Invocation { f, value } = op.op.invocation();
     (f == "cas" && succeeded(op).is_some() && value[0] != value[1]).then(|| value[0].clone())
 }
 

@@ -7,7 +7,7 @@
 use std::cell::Cell;
 use std::fmt::Debug;
 
-use history::{Answered, Asked, History, Kind, Line, Observation, Operation, Pairing, Process};
+use history::{Completion, History, Invocation, Kind, Line, Observation, Operation, Pairing, Process};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 use serde_json::Value;
@@ -73,7 +73,7 @@ pub(crate) fn steps<O: Debug>(op: impl Strategy<Value = O>) -> impl Strategy<Val
 /// The progress of a process's current op.
 enum Open<O: Operation> {
     Nothing,
-    Asked(O),
+    Invoked(O),
     Done(O, O::Ret),
 }
 
@@ -92,10 +92,10 @@ fn play<S: Subject>(subject: &S, steps: Vec<Step<S::Op>>) -> Simulated<S::Op> {
         let (op, ret) = match open {
             Open::Nothing => {
                 end(Kind::Invoke(op.clone()));
-                clients[client] = Open::Asked(op);
+                clients[client] = Open::Invoked(op);
                 continue;
             }
-            Open::Asked(op) => (op, None),
+            Open::Invoked(op) => (op, None),
             Open::Done(op, ret) => (op, Some(ret)),
         };
         let had_effect = ret.is_some();
@@ -229,12 +229,12 @@ pub(crate) fn history<O: Operation>(text: &str) -> History<O, O::Ret> {
                 let (value, result) = rest.split_once(" = ").unwrap_or((rest, ""));
                 let result = (!result.is_empty()).then(|| json(result));
                 let op: &O = &open[&process];
-                Kind::Ok(op.read_answer(&Answered { value: json(value), result }).unwrap())
+                Kind::Ok(op.read_completion(&Completion { value: json(value), result }).unwrap())
             }
             "?" => Kind::Info("lost".into()),
             "x" => Kind::Fail("refused".into()),
             f => {
-                let op = O::read_ask(&Asked { f: f.to_owned(), value: json(rest) }).unwrap();
+                let op = O::read_invocation(&Invocation { f: f.to_owned(), value: json(rest) }).unwrap();
                 open.insert(process, op.clone());
                 Kind::Invoke(op)
             }

@@ -40,7 +40,7 @@ impl Holds {
         for attempt in &history.attempts {
             let own = open.entry(attempt.process).or_default();
             let held = own.iter().position(|&hold| holds[hold].key == attempt.key);
-            match (attempt.op.ask().f.as_str(), held, succeeded(attempt)) {
+            match (attempt.op.invocation().f.as_str(), held, succeeded(attempt)) {
                 ("acquire", None, Some(from)) => {
                     own.push(holds.len());
                     let (key, process, asked) = (attempt.key.clone(), attempt.process, attempt.invoked.index);
@@ -84,8 +84,8 @@ impl Holds {
 /// True if a successful release doesn't say which acquisition it ends (its value is null). A release that has
 /// an ID may be a retry on behalf of a process that timed out.
 fn is_anonymous_release<O: Operation>(release: &Attempt<O, O::Ret>) -> bool {
-    let answer = release.ret().map(|ret| release.op.answer(ret));
-    answer.is_some_and(|answer| answer.value.is_null() && answer.result != Some(false.into()))
+    let completion = release.ret().map(|ret| release.op.completion(ret));
+    completion.is_some_and(|answer| answer.value.is_null() && answer.result != Some(false.into()))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use history::{
-    Answered, Asked, Format, History, Key, Line, MicroOp, MutexOp, Opening, Operation, Outcome, Plain,
+    Completion, Format, History, Invocation, Key, Line, MicroOp, MutexOp, Opening, Operation, Outcome, Plain,
     Process, ReadError, Reader, Reading, Seen, Torn, Txn, TxnRead, Writer,
 };
 use proptest::prelude::*;
@@ -19,11 +19,11 @@ fn read_error(text: &str) -> String {
 }
 
 /// Returns each op's process, key, function, argument and outcome.
-fn ops(history: &History<Plain, Answered>) -> Vec<Value> {
+fn ops(history: &History<Plain, Completion>) -> Vec<Value> {
     let attempts = history.attempts.iter();
     attempts
         .map(|attempt| {
-            let Asked { f, value } = &attempt.op.0;
+            let Invocation { f, value } = &attempt.op.0;
             json!([attempt.process, attempt.key, f, value, outcome_to_json(&attempt.outcome)])
         })
         .collect()
@@ -168,7 +168,7 @@ fn mutex_and_txn_ops_are_read() {
     assert_eq!((&attempt.op, attempt.process), (&Txn(expected), Process(0)));
     let seen = vec![Seen::List(vec![1, 2]), Seen::Value(5), Seen::Nothing];
     assert_eq!(attempt.ret(), Some(&TxnRead(seen)));
-    let answered = attempt.op.answer(attempt.ret().unwrap());
+    let answered = attempt.op.completion(attempt.ret().unwrap());
     assert_eq!(
         answered.value.to_string(),
         r#"[["append",8,1],["r",9,[1,2]],["w","x",2],["r",7,5],["r",6,null]]"#
@@ -278,12 +278,12 @@ fn opening_keeps_all_lines_of_edn() {
 #[test]
 fn edn_export_has_the_form_of_jepsen() {
     let mut writer = Writer::<_, Plain>::edn(Vec::new());
-    let ask = |f: &str, value| Plain(Asked { f: f.to_owned(), value });
+    let ask = |f: &str, value| Plain(Invocation { f: f.to_owned(), value });
     let key = Some(Key::new("x"));
     writer.invoke(5, Process(0), Some(history::NodeId(2)), key.clone(), ask("read", Value::Null)).unwrap();
     writer.invoke(6, Process(1), None, key, ask("cas", json!([1, 2]))).unwrap();
-    writer.complete(7, Process(0), Outcome::Ok(Answered { value: Value::Null, result: None })).unwrap();
-    let rejected = Answered { value: json!([1, 2]), result: Some(json!(false)) };
+    writer.complete(7, Process(0), Outcome::Ok(Completion { value: Value::Null, result: None })).unwrap();
+    let rejected = Completion { value: json!([1, 2]), result: Some(json!(false)) };
     writer.complete(8, Process(1), Outcome::Ok(rejected)).unwrap();
     writer.nemesis(9, "partition", json!({ "blocks": [[1], [2, 3]] }), None).unwrap();
     writer.invoke(9, Process(1), None, None, ask("txn", json!([["append", 9, 1]]))).unwrap();
@@ -339,7 +339,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 fn record<W: std::io::Write>(
     mut writer: Writer<W, Plain>,
     steps: &[Step],
-) -> (Vec<Line<Plain, Answered>>, W) {
+) -> (Vec<Line<Plain, Completion>>, W) {
     let (mut written, mut time) = (Vec::new(), 0);
     for (process, what, wait, (f, key, value, result)) in steps.iter().cloned() {
         time += wait;
@@ -347,9 +347,9 @@ fn record<W: std::io::Write>(
         let line = match what {
             0..=2 => {
                 let node = (what == 2).then_some(history::NodeId(3));
-                writer.invoke(time, process, node, key.map(Key::new), Plain(Asked { f, value }))
+                writer.invoke(time, process, node, key.map(Key::new), Plain(Invocation { f, value }))
             }
-            3 | 4 => writer.complete(time, process, Outcome::Ok(Answered { value, result })),
+            3 | 4 => writer.complete(time, process, Outcome::Ok(Completion { value, result })),
             5 => writer.complete(time, process, Outcome::Fail(f)),
             _ if process.0 > 0 => writer.complete(time, process, Outcome::Info(f)),
             _ => {
@@ -364,7 +364,7 @@ fn record<W: std::io::Write>(
 
 /// Returns the line expected after an EDN round trip: a successful compare-and-set without a result comes
 /// back with the result `true`.
-fn after_edn(line: &Line<Plain, Answered>, f: &str) -> Line<Plain, Answered> {
+fn after_edn(line: &Line<Plain, Completion>, f: &str) -> Line<Plain, Completion> {
     let mut line = line.clone();
     if let Line::Client(seen) = &mut line
         && let history::Kind::Ok(answered) = &mut seen.kind
@@ -424,7 +424,7 @@ fn read_of_nil_is_ignored_only_for_a_register() {
             "{{:type :invoke :f :{write} :value 1}} {{:type :ok :value 1}} {{:type :invoke :f :read}} {{:type :ok :value nil}}"
         );
         let read = read::<O>(&text).unwrap().attempts.pop().unwrap();
-        Some(read.op.answer(read.ret()?).value)
+        Some(read.op.completion(read.ret()?).value)
     }
     assert_eq!(result::<checker::register::Op>("write"), None);
     assert_eq!(result::<checker::set::Op>("add"), Some(json!([])));

@@ -1,11 +1,12 @@
 //! Tests that histories in other tools' formats are validated like our own, with specific error messages.
 
 use history::{
-    Answered, Asked, Format, History, Key, Opening, Outcome, Plain, Process, ReadError, Reader, Reading,
+    Completion, Format, History, Invocation, Key, Opening, Outcome, Plain, Process, ReadError, Reader,
+    Reading,
 };
 use serde_json::{Value, json};
 
-type Ops = History<Plain, Answered>;
+type Ops = History<Plain, Completion>;
 
 fn read(format: Format, text: &str) -> Result<Ops, ReadError> {
     Reader::of(format, text.as_bytes()).read_all()
@@ -16,10 +17,10 @@ fn read_error(format: Format, text: &str) -> String {
 }
 
 /// Converts an outcome to JSON, which is shorter to write in an expectation.
-pub(super) fn outcome_to_json(outcome: &Outcome<Answered>) -> Value {
+pub(super) fn outcome_to_json(outcome: &Outcome<Completion>) -> Value {
     match outcome {
-        Outcome::Ok(Answered { value, result: None }) => json!({ "ok": value }),
-        Outcome::Ok(Answered { value, result }) => json!({ "ok": value, "result": result }),
+        Outcome::Ok(Completion { value, result: None }) => json!({ "ok": value }),
+        Outcome::Ok(Completion { value, result }) => json!({ "ok": value, "result": result }),
         Outcome::Fail(why) => json!({ "fail": why }),
         Outcome::Info(why) => json!({ "info": why }),
     }
@@ -30,7 +31,7 @@ fn ends(history: &Ops) -> Vec<(u64, &str, Value, Value)> {
     let attempts = history.attempts.iter();
     attempts
         .map(|attempt| {
-            let Asked { f, value } = &attempt.op.0;
+            let Invocation { f, value } = &attempt.op.0;
             (attempt.process.0, f.as_str(), value.clone(), outcome_to_json(&attempt.outcome))
         })
         .collect()

@@ -2,7 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use history::{
-    Answered, Asked, Breach, Flaw, Key, Line, NodeId, Observation, Operation, Outcome, Plain, Process,
+    Breach, Completion, Flaw, Invocation, Key, Line, NodeId, Observation, Operation, Outcome, Plain, Process,
     ReadError, Reader, Unreadable, WriteError, Writer,
 };
 use proptest::prelude::*;
@@ -15,28 +15,28 @@ struct Bump(u64);
 impl Operation for Bump {
     type Ret = Option<u64>;
 
-    fn ask(&self) -> Asked {
-        Asked { f: "bump".into(), value: json!(self.0) }
+    fn invocation(&self) -> Invocation {
+        Invocation { f: "bump".into(), value: json!(self.0) }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Bump, Unreadable> {
-        if asked.f != "bump" {
-            return Err(Unreadable::UnknownF { f: asked.f.clone(), known: "bump" });
+    fn read_invocation(invocation: &Invocation) -> Result<Bump, Unreadable> {
+        if invocation.f != "bump" {
+            return Err(Unreadable::UnknownF { f: invocation.f.clone(), known: "bump" });
         }
-        asked.value.as_u64().map(Bump).ok_or_else(|| Unreadable::BadValue {
+        invocation.value.as_u64().map(Bump).ok_or_else(|| Unreadable::BadValue {
             field: "value",
-            f: asked.f.clone(),
+            f: invocation.f.clone(),
             expected: "a number",
-            found: asked.value.to_string(),
+            found: invocation.value.to_string(),
         })
     }
 
-    fn answer(&self, ret: &Option<u64>) -> Answered {
-        Answered { value: json!(self.0), result: ret.map(Value::from) }
+    fn completion(&self, ret: &Option<u64>) -> Completion {
+        Completion { value: json!(self.0), result: ret.map(Value::from) }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Option<u64>, Unreadable> {
-        Ok(answered.result.as_ref().and_then(Value::as_u64))
+    fn read_completion(&self, completion: &Completion) -> Result<Option<u64>, Unreadable> {
+        Ok(completion.result.as_ref().and_then(Value::as_u64))
     }
 }
 

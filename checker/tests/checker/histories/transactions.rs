@@ -19,8 +19,8 @@ fn shown(text: &str) -> Vec<String> {
     let show = |attempt: &history::Attempt<Txn, TxnRead>| {
         let key = attempt.key.as_ref().map_or_default(|key| format!(" in {key}"));
         let steps = match &attempt.outcome {
-            Outcome::Ok(reads) => attempt.op.answer(reads).value.to_string(),
-            Outcome::Fail(why) | Outcome::Info(why) => format!("{} {why}", attempt.op.ask().value),
+            Outcome::Ok(reads) => attempt.op.completion(reads).value.to_string(),
+            Outcome::Fail(why) | Outcome::Info(why) => format!("{} {why}", attempt.op.invocation().value),
         };
         format!("{}{key}: {steps}", attempt.process)
     };

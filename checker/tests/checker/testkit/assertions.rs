@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use checker::testkit::{CheckError, History, Model, Recorder, assert_linearizable};
 use checker::{Budget, Checker, Verdict, register};
-use history::{Answered, Asked, Plain};
+use history::{Completion, Invocation, Plain};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Op {
@@ -290,18 +290,18 @@ fn built_in_model_rejects_the_result_of_another_operation() {
 fn custom_checker_may_have_an_operation_named_delete() {
     struct AcceptAll;
 
-    impl Checker<Plain, Answered> for AcceptAll {
+    impl Checker<Plain, Completion> for AcceptAll {
         fn name(&self) -> &'static str {
             "map"
         }
 
-        fn check(&self, _: &History<Plain, Answered>, budget: &Budget) -> Verdict {
+        fn check(&self, _: &History<Plain, Completion>, budget: &Budget) -> Verdict {
             register::register().check(&History::default(), budget)
         }
     }
 
     let recorder = Recorder::new();
-    let delete = Plain(Asked { f: "delete".to_owned(), value: 1.into() });
-    recorder.record(delete, || Answered { value: 1.into(), result: None });
+    let delete = Plain(Invocation { f: "delete".to_owned(), value: 1.into() });
+    recorder.record(delete, || Completion { value: 1.into(), result: None });
     assert_linearizable(&Model::from_checker(AcceptAll), &recorder.history());
 }

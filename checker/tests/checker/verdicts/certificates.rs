@@ -7,7 +7,8 @@ use checker::{
     NotALinearization, Verdict, verify_linearization,
 };
 use history::{
-    Answered, Asked, History, Key, Line, Operation, Outcome, Pairing, Process, Reader, Unreadable, Writer,
+    Completion, History, Invocation, Key, Line, Operation, Outcome, Pairing, Process, Reader, Unreadable,
+    Writer,
 };
 use serde_json::json;
 
@@ -46,7 +47,7 @@ fn wrong_order_is_rejected_with_a_reason() {
     assert_eq!(verify("y", &[0, 2, 3]), Err(NotALinearization::Keys));
     assert_eq!(verify("x", &[0, 2]), Err(NotALinearization::Missing(3)));
     assert_eq!(verify("x", &[2, 0, 3]), Err(NotALinearization::OutOfOrder(0)));
-    assert_eq!(verify("x", &[0, 3, 2]), Err(NotALinearization::WrongAnswer(3)));
+    assert_eq!(verify("x", &[0, 3, 2]), Err(NotALinearization::WrongResult(3)));
     assert_eq!(verify("x", &[0, 2, 2, 3]), Err(NotALinearization::Unknown(2)));
     assert_eq!(verify("x", &[0, 2, 3, 6]), Err(NotALinearization::Unknown(6)), "it failed");
     assert_eq!(verify("x", &[0, 2, 3, 5]), Err(NotALinearization::Unknown(5)), "no op begins there");
@@ -95,21 +96,21 @@ enum Wheel {
 impl Operation for Wheel {
     type Ret = u8;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let f = if *self == Wheel::Spin { "spin" } else { "look" };
-        Asked { f: f.to_owned(), value: serde_json::Value::Null }
+        Invocation { f: f.to_owned(), value: serde_json::Value::Null }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Wheel, Unreadable> {
-        Ok(if asked.f == "spin" { Wheel::Spin } else { Wheel::Look })
+    fn read_invocation(invocation: &Invocation) -> Result<Wheel, Unreadable> {
+        Ok(if invocation.f == "spin" { Wheel::Spin } else { Wheel::Look })
     }
 
-    fn answer(&self, ret: &u8) -> Answered {
-        Answered { value: json!(ret), result: None }
+    fn completion(&self, ret: &u8) -> Completion {
+        Completion { value: json!(ret), result: None }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<u8, Unreadable> {
-        Ok(u8::try_from(answered.value.as_u64().unwrap()).unwrap())
+    fn read_completion(&self, completion: &Completion) -> Result<u8, Unreadable> {
+        Ok(u8::try_from(completion.value.as_u64().unwrap()).unwrap())
     }
 }
 

@@ -110,12 +110,12 @@ fn witness_of(sentence: String, names: &Names<'_>) -> Witness {
 }
 
 fn witness_op(attempt: &Transaction) -> WitnessOp {
-    let asked = attempt.op.ask();
+    let invocation = attempt.op.invocation();
     WitnessOp {
         process: attempt.process,
         node: attempt.node,
-        f: asked.f,
-        value: attempt.ret().map_or(asked.value, |ret| attempt.op.answer(ret).value),
+        f: invocation.f,
+        value: attempt.ret().map_or(invocation.value, |ret| attempt.op.completion(ret).value),
         result: None,
         invoked: attempt.invoked.index,
         completed: attempt.completed.map(|at| at.index),

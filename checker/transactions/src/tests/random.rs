@@ -155,7 +155,7 @@ fn spoiled(rng: &mut ChaCha8Rng, read: Seen) -> Seen {
 pub(super) fn show(history: &History<Txn, TxnRead>) -> String {
     let mut text = String::new();
     for one in &history.attempts {
-        let steps = one.ret().map_or(one.op.ask().value, |ret| one.op.answer(ret).value);
+        let steps = one.ret().map_or(one.op.invocation().value, |ret| one.op.completion(ret).value);
         let outcome = if one.failed() { "fail" } else { one.ret().map_or("info", |_| "ok") };
         let lines = one.invoked.index..one.completed.unwrap().index;
         writeln!(text, "{:?} {:?} {lines:?} {outcome} {steps}", one.key, one.process).unwrap();

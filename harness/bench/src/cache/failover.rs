@@ -25,7 +25,7 @@ use serde::Serialize;
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
-use workload::redis::{Answer, moved};
+use workload::redis::{RedisResponse, moved};
 
 use super::keys::key;
 use super::{Subject, System};
@@ -209,12 +209,12 @@ impl Client {
         loop {
             let sent = Instant::now();
             match timeout(REQUEST_TIMEOUT, self.ask(address, &words)).await {
-                Ok(Ok(Answer::Reply(_))) => {
+                Ok(Ok(RedisResponse::Reply(_))) => {
                     watched.acknowledged(self.number, address, sent);
                     sleep(PAUSE).await;
                     continue;
                 }
-                Ok(Ok(Answer::Error(why))) => {
+                Ok(Ok(RedisResponse::Error(why))) => {
                     if let Some(to) = moved(&why).and_then(|to| to.parse().ok()) {
                         address = to;
                         continue;
@@ -230,14 +230,14 @@ impl Client {
 
     /// Sends a command, reusing an open connection if possible. The connection is kept only if a response
     /// arrives.
-    async fn ask(&mut self, address: SocketAddr, words: &[Bytes]) -> io::Result<Answer> {
+    async fn ask(&mut self, address: SocketAddr, words: &[Bytes]) -> io::Result<RedisResponse> {
         let mut connection = match self.open.remove(&address) {
             Some(connection) => connection,
             None => Connection::open(address).await?,
         };
-        let answer = connection.call(words).await?;
+        let response = connection.call(words).await?;
         self.open.insert(address, connection);
-        Ok(answer)
+        Ok(response)
     }
 }
 

@@ -13,7 +13,7 @@ use runner::Error;
 use runner::clients::redis::Connection;
 use serde::Serialize;
 use tokio::time::timeout;
-use workload::redis::Answer;
+use workload::redis::RedisResponse;
 
 use super::keys::key;
 use super::{Subject, System};
@@ -79,7 +79,7 @@ pub(crate) fn invalidations<'a>(
                 // redirected.
                 for number in 0.. {
                     let words: [Bytes; 3] = ["SET".into(), key(number).into(), "1".into()];
-                    if let Answer::Reply(_) = writer.call(&words).await? {
+                    if let RedisResponse::Reply(_) = writer.call(&words).await? {
                         reader.call_tracking(&["GET".into(), words[1].clone()]).await?;
                         return Ok((words, reader, writer));
                     }

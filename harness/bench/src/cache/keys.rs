@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use runner::clients::redis::{Connection, resp};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
-use workload::redis::{Answer, Reply, moved};
+use workload::redis::{RedisResponse, Reply, moved};
 
 /// Maps each address to the IDs of the keys that it serves.
 pub(super) type Routes = BTreeMap<SocketAddr, Vec<u32>>;
@@ -37,8 +37,8 @@ pub(super) async fn fill(address: SocketAddr, count: u32, value: usize) -> io::R
                 write(&mut stream, part, value).await?;
                 for key in part {
                     match resp::receive(&mut stream, &mut read).await? {
-                        Answer::Reply(_) => routes.entry(address).or_default().push(*key),
-                        Answer::Error(why) => match moved(&why).and_then(|to| to.parse().ok()) {
+                        RedisResponse::Reply(_) => routes.entry(address).or_default().push(*key),
+                        RedisResponse::Error(why) => match moved(&why).and_then(|to| to.parse().ok()) {
                             Some(to) => redirected.entry(to).or_default().push(*key),
                             None => return Err(io::Error::other(why)),
                         },
@@ -57,7 +57,7 @@ pub(super) async fn fill(address: SocketAddr, count: u32, value: usize) -> io::R
 /// The number of replicas that are connected to this server.
 pub(super) async fn replicas(address: SocketAddr) -> io::Result<i64> {
     match Connection::open(address).await?.call(&["WAIT".into(), "1".into(), "1".into()]).await? {
-        Answer::Reply(Reply::Integer(replicas)) => Ok(replicas),
+        RedisResponse::Reply(Reply::Integer(replicas)) => Ok(replicas),
         other => Err(io::Error::other(format!("unexpected response to WAIT: {other:?}"))),
     }
 }

@@ -316,15 +316,15 @@ mod tests {
     use super::*;
 
     const TURN: Duration = Duration::from_millis(50);
-    const NO_ANSWER: &str = "no command completed during a turn";
+    const NO_RESPONSE: &str = "no command completed during a turn";
 
     /// Exponentially growing durations, for retrying when the test process stalls.
     fn doubling_durations() -> impl Iterator<Item = Duration> {
         (0..8).map(|doublings| TURN * (1 << doublings))
     }
 
-    /// Runs a load against a mock server that responds to each read with `answer`, after `delay`.
-    fn load(pipeline: usize, answer: &'static str, turn: Duration, delay: Duration) -> io::Result<Sample> {
+    /// Runs a load against a mock server that responds to each read with `response`, after `delay`.
+    fn load(pipeline: usize, response: &'static str, turn: Duration, delay: Duration) -> io::Result<Sample> {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let address = listener.local_addr().unwrap();
@@ -335,7 +335,7 @@ mod tests {
                     let mut commands = [0; 4096];
                     while stream.read(&mut commands).await.is_ok_and(|read| read > 0) {
                         tokio::time::sleep(delay).await;
-                        let _ = stream.write_all(answer.as_bytes()).await;
+                        let _ = stream.write_all(response.as_bytes()).await;
                     }
                 });
             }
@@ -347,20 +347,20 @@ mod tests {
 
     #[test]
     fn expected_replies_are_counted() {
-        for (pipeline, answer) in [(1, "+OK\r\n"), (3, "+OK\r\n+OK\r\n+OK\r\n")] {
-            let mut results = doubling_durations().map(|turn| load(pipeline, answer, turn, Duration::ZERO));
+        for (pipeline, response) in [(1, "+OK\r\n"), (3, "+OK\r\n+OK\r\n+OK\r\n")] {
+            let mut results = doubling_durations().map(|turn| load(pipeline, response, turn, Duration::ZERO));
             let is_empty = |result: &io::Result<Sample>| {
-                result.as_ref().is_err_and(|error| error.to_string() == NO_ANSWER)
+                result.as_ref().is_err_and(|error| error.to_string() == NO_RESPONSE)
             };
-            let sample = results.find(|result| !is_empty(result)).expect(NO_ANSWER).unwrap();
+            let sample = results.find(|result| !is_empty(result)).expect(NO_RESPONSE).unwrap();
             assert!(sample.commands_per_second > 0.0 && sample.p50_us <= sample.p99_us, "{sample:?}");
         }
     }
 
     #[test]
     fn unexpected_reply_aborts_the_load() {
-        for answer in ["-ERR no space\r\n", "+OK\r\n-ERR no space\r\n", "+OK\r\n+OK\r\n-ERR no space\r\n"] {
-            let error = load(3, answer, Duration::from_mins(2), Duration::ZERO).unwrap_err();
+        for response in ["-ERR no space\r\n", "+OK\r\n-ERR no space\r\n", "+OK\r\n+OK\r\n-ERR no space\r\n"] {
+            let error = load(3, response, Duration::from_mins(2), Duration::ZERO).unwrap_err();
             assert_eq!(error.to_string(), "a command returned `-ERR no space`");
         }
     }
@@ -369,7 +369,7 @@ mod tests {
     fn turn_without_a_response_is_an_error() {
         let slow = |late| load(1, "+OK\r\n", TURN, WARM + 2 * TURN + late).err();
         let error = doubling_durations().find_map(slow).expect("answers after the turn are counted");
-        assert_eq!(error.to_string(), NO_ANSWER);
+        assert_eq!(error.to_string(), NO_RESPONSE);
     }
 
     #[test]

@@ -55,7 +55,7 @@ impl FromStr for Peer {
 
 /// The JSON result that the external checker prints for one history.
 #[derive(Clone, PartialEq, Debug, Deserialize)]
-struct Answer {
+struct PeerResult {
     verdict: Verdict,
     ms: f64,
 }
@@ -113,7 +113,7 @@ impl Peer {
         options: &Options,
     ) -> Result<Compared, String> {
         let one = Options { runs: 1, ..options.bare() };
-        let (mut ours, mut theirs): (Vec<TimedCheck>, Vec<Answer>) = (Vec::new(), Vec::new());
+        let (mut ours, mut theirs): (Vec<TimedCheck>, Vec<PeerResult>) = (Vec::new(), Vec::new());
         for turn in 0..options.runs {
             if turn % 2 == 0 {
                 ours.push(TimedCheck::of(history, &one));
@@ -122,11 +122,11 @@ impl Peer {
                 theirs.push(self.ask(history, files, options.budget.time)?);
                 ours.push(TimedCheck::of(history, &one));
             }
-            if theirs.last().is_some_and(|answer| answer.verdict == Verdict::Unknown) {
+            if theirs.last().is_some_and(|response| response.verdict == Verdict::Unknown) {
                 break;
             }
         }
-        let of = |figure: &dyn Fn(&TimedCheck, &Answer) -> f64| {
+        let of = |figure: &dyn Fn(&TimedCheck, &PeerResult) -> f64| {
             let figures: Vec<f64> = ours.iter().zip(&theirs).map(|(our, their)| figure(our, their)).collect();
             median(figures).expect("at least one run")
         };
@@ -140,7 +140,7 @@ impl Peer {
     }
 
     /// Runs the external checker once. If it exceeds `timeout`, kills it and returns an unknown verdict.
-    fn ask(&self, history: &TypedHistory, files: &Files, timeout: Duration) -> Result<Answer, String> {
+    fn ask(&self, history: &TypedHistory, files: &Files, timeout: Duration) -> Result<PeerResult, String> {
         let describe = |error: io::Error| format!("{}: {error}", self.name);
         let mut out = File::options()
             .create(true)
@@ -163,7 +163,7 @@ impl Peer {
             }
             if started.elapsed() > timeout {
                 child.kill().and_then(|()| child.wait()).map_err(describe)?;
-                return Ok(Answer {
+                return Ok(PeerResult {
                     verdict: Verdict::Unknown,
                     ms: super::measure::milliseconds(started.elapsed()),
                 });
@@ -178,10 +178,10 @@ impl Peer {
         self.parse(&text)
     }
 
-    fn parse(&self, text: &str) -> Result<Answer, String> {
-        let sane = |answer: &Answer| answer.ms.is_finite() && answer.ms >= 0.0;
-        let answer = serde_json::from_str(text).ok();
-        answer.filter(sane).ok_or_else(|| {
+    fn parse(&self, text: &str) -> Result<PeerResult, String> {
+        let sane = |response: &PeerResult| response.ms.is_finite() && response.ms >= 0.0;
+        let response = serde_json::from_str(text).ok();
+        response.filter(sane).ok_or_else(|| {
             let begins: String = text.trim().chars().take(80).collect();
             format!(
                 "{} printed `{begins}`, which is not a result such as {{\"verdict\": \"valid\", \"ms\": 1.25}}",
@@ -205,7 +205,7 @@ mod tests {
     fn answer_has_a_verdict_and_a_time() {
         let peer: Peer = "other=/bin/other".parse().expect("a valid peer");
         let good = peer.parse("{\"verdict\": \"invalid\", \"ms\": 2, \"more\": true}\n");
-        assert_eq!(good, Ok(Answer { verdict: Verdict::Invalid, ms: 2.0 }));
+        assert_eq!(good, Ok(PeerResult { verdict: Verdict::Invalid, ms: 2.0 }));
         for wrong in [
             "",
             "yes",

@@ -32,7 +32,7 @@ use wire::event_store::client::streams::{
     BatchAppendReq, Pair, ProposedMessage, batch_append_req, batch_append_resp,
 };
 use wire::event_store::client::{Empty, StreamIdentifier, Uuid, uuid};
-use workload::redis::Answer;
+use workload::redis::RedisResponse;
 
 /// The size of an event's data, in bytes.
 const DATA: usize = 256;
@@ -215,11 +215,11 @@ async fn append(address: SocketAddr, load: Load, turn: Duration, mut first: u64)
     }
     let sent = futures_util::stream::unfold(sent, |mut sent| async { Some((sent.recv().await?, sent)) });
     let mut client = StreamsClient::new(channel(address));
-    let answers = client.batch_append(sent).await.map_err(|why| why.to_string())?;
-    let mut answers = answers.into_inner();
+    let responses = client.batch_append(sent).await.map_err(|why| why.to_string())?;
+    let mut responses = responses.into_inner();
     let (began, mut done) = (Instant::now(), 0_u32);
     while began.elapsed() < turn {
-        match answers.message().await.map_err(|why| why.to_string())?.and_then(|answer| answer.result) {
+        match responses.message().await.map_err(|why| why.to_string())?.and_then(|response| response.result) {
             Some(batch_append_resp::Result::Success(_)) => done += 1,
             other => return Err(format!("unexpected response to an append: {other:?}")),
         }
@@ -246,8 +246,8 @@ async fn add(address: SocketAddr, load: Load, turn: Duration) -> std::io::Result
             stream.write_all(&commands).await?;
             for _ in 0..load.events {
                 match resp::receive(&mut stream, &mut read).await? {
-                    Answer::Reply(_) => done += 1,
-                    Answer::Error(why) => return Err(std::io::Error::other(why)),
+                    RedisResponse::Reply(_) => done += 1,
+                    RedisResponse::Error(why) => return Err(std::io::Error::other(why)),
                 }
             }
         }
@@ -262,8 +262,8 @@ async fn read(address: SocketAddr) -> Result<f64, String> {
     let mut client = StreamsClient::new(channel(address));
     let began = Instant::now();
     let request = kurrent::read(&history::Key::new(checker::events::ALL), None);
-    let answer = client.read(request).await.map_err(|why| why.to_string())?;
-    let (mut messages, mut count) = (answer.into_inner(), 0_u32);
+    let response = client.read(request).await.map_err(|why| why.to_string())?;
+    let (mut messages, mut count) = (response.into_inner(), 0_u32);
     while messages.message().await.map_err(|why| why.to_string())?.is_some() {
         count += 1;
     }

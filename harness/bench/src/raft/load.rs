@@ -85,9 +85,9 @@ impl Done {
 
     /// Records a finished request. `begun` and `ended` are the stages (`WARMING`, `COUNTING` or `OVER`) in
     /// which it started and finished.
-    fn count(&mut self, begun: u8, ended: u8, took: Duration, answer: Result<(), Status>) {
+    fn count(&mut self, begun: u8, ended: u8, took: Duration, response: Result<(), Status>) {
         let of_the_window = begun == COUNTING || ended == OVER;
-        match answer {
+        match response {
             Ok(()) => {
                 self.ops += u32::from(ended == COUNTING);
                 if of_the_window {
@@ -192,13 +192,13 @@ impl Client {
             if begun == OVER {
                 return done;
             }
-            let answer = self.ask().await;
-            if answer.is_err() {
+            let response = self.ask().await;
+            if response.is_err() {
                 // Calls on a broken connection fail immediately. Yield so that this loop can't starve the
                 // timer that ends the measurement.
                 tokio::task::yield_now().await;
             }
-            done.count(begun, stage.load(Ordering::Relaxed), began.elapsed(), answer);
+            done.count(begun, stage.load(Ordering::Relaxed), began.elapsed(), response);
         }
     }
 

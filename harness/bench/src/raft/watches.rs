@@ -202,8 +202,8 @@ async fn deliver(
             received += 1;
         }
     }
-    for answer in writer.await.and_then(|puts| puts).expect("writers do not panic") {
-        answer?;
+    for response in writer.await.and_then(|puts| puts).expect("writers do not panic") {
+        response?;
     }
     Ok(Delivery {
         scenario,

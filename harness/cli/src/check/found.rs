@@ -9,7 +9,7 @@ use checker::{
     Assessment, Budget, By, Caveat, Checker, Diagnosis, Property, TimeUse, Verdict, Witness, assess_fully,
 };
 use history::{
-    Asked, Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
+    Attempt, History, Invocation, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
 };
 use maud::Html;
 use report::exit::CliError;
@@ -99,7 +99,7 @@ pub(super) fn read_lines<O: Operation>(
     let path = source.path.clone();
     let format = source.format;
     let mut remarks = source.remarks();
-    let mut reader = source.reader::<O>().with_impossible_answers().ahead_on(threads::count());
+    let mut reader = source.reader::<O>().with_impossible_results().ahead_on(threads::count());
     let mut lines = 0;
     while let Some(line) = reader.next() {
         let line =
@@ -182,7 +182,7 @@ pub(super) fn check_whole<O: Operation>(
             assess,
         )?;
     }
-    if remarks.impossible_answer.is_some() {
+    if remarks.impossible_result.is_some() {
         // Keep only the verdict and the initial state. The other fields would mislead, because the checker
         // never saw the impossible response.
         let Assessment { verdict, initial, .. } = assessment;
@@ -191,7 +191,7 @@ pub(super) fn check_whole<O: Operation>(
     }
     let mut of_checker = std::mem::take(&mut assessment.remarks);
     of_checker.extend(run.and_then(OriginalRun::note_on_service));
-    assessment.verdict = with_impossible_answer(assessment.verdict, &remarks);
+    assessment.verdict = with_impossible_result(assessment.verdict, &remarks);
     assessment.names = run.map_or_default(OriginalRun::names);
     let verdict = &assessment.verdict;
     let unproven = if matches!(verdict, Verdict::Valid { .. }) {
@@ -289,8 +289,8 @@ fn doubt_about_invalid(
 }
 
 /// Makes the verdict invalid if the reader found an impossible response that it couldn't pass to the model.
-fn with_impossible_answer(verdict: Verdict, remarks: &Remarks) -> Verdict {
-    let Some(op) = &remarks.impossible_answer else { return verdict };
+fn with_impossible_result(verdict: Verdict, remarks: &Remarks) -> Verdict {
+    let Some(op) = &remarks.impossible_result else { return verdict };
     let by = By { engine: "the reader".into(), since: "no op writes null".into() };
     let index = op.completed.unwrap_or(op.invoked).index;
     let sentence =
@@ -403,9 +403,9 @@ pub(super) fn check_online<O: Operation>(
     let started = Instant::now();
 
     // A stream can't be read twice, so keep its lines for a second check with the reads of `nil`.
-    let is_register = O::read_ask(&Asked { f: "write".to_owned(), value: 0.into() }).is_ok();
+    let is_register = O::read_invocation(&Invocation { f: "write".to_owned(), value: 0.into() }).is_ok();
     let mut with_nil_reads = (is_register && source.has_ambiguous_nil()).then(Pairing::default);
-    let mut reader = source.reader::<O>().with_impossible_answers();
+    let mut reader = source.reader::<O>().with_impossible_results();
     let lines = std::iter::from_fn(|| {
         let mut next = reader.next()?;
         if let Ok(line) = &mut next {
@@ -437,7 +437,7 @@ pub(super) fn check_online<O: Operation>(
     {
         return Err(source::file_error(&path, guesses::ask_for_unit(units)));
     }
-    watched.verdict = with_impossible_answer(watched.verdict, &remarks);
+    watched.verdict = with_impossible_result(watched.verdict, &remarks);
     let unchecked = audit(checker, &path, &watched.excerpt)?;
     let model = checker.name();
     let unproven = match &watched.verdict {
@@ -481,5 +481,8 @@ pub(super) fn check_online<O: Operation>(
 }
 
 fn unknown_op<O: Operation>(model: &str, path: &Path, op: &O, index: u64) -> CliError {
-    source::file_error(path, format_args!("the model {model} has no op `{}` (index {index})", op.ask().f))
+    source::file_error(
+        path,
+        format_args!("the model {model} has no op `{}` (index {index})", op.invocation().f),
+    )
 }

@@ -33,16 +33,16 @@ fn acknowledged(op: &Op<'_>) -> Option<u64> {
 
 /// Returns the value that a successful op found in the register, if there was one.
 fn value_seen(op: &Op<'_>) -> Option<Value> {
-    let mut asked = op.op.ask();
-    let seen = match asked.f.as_str() {
-        "read" => op.op.answer(&()).value,
-        "cas" => asked.value[0].take(),
+    let mut invocation = op.op.invocation();
+    let seen = match invocation.f.as_str() {
+        "read" => op.op.completion(&()).value,
+        "cas" => invocation.value[0].take(),
         _ => Value::Null,
     };
     (!seen.is_null()).then_some(seen)
 }
 
 fn value_written(write: &Op<'_>) -> Value {
-    let mut asked = write.op.ask();
-    if asked.f == "cas" { asked.value[1].take() } else { asked.value }
+    let mut invocation = write.op.invocation();
+    if invocation.f == "cas" { invocation.value[1].take() } else { invocation.value }
 }

@@ -5,7 +5,7 @@
 //! lists, and a counter if they return single values.
 
 use checker::{kv, log};
-use history::{Asked, Glimpse, Operation, Txn, Unreadable, meant_by, printable};
+use history::{Glimpse, Invocation, Operation, Txn, Unreadable, meant_by, printable};
 use itertools::Itertools as _;
 use serde_json::Value;
 use workload::registry::{self, Entry};
@@ -40,7 +40,7 @@ fn known_ops() -> Vec<&'static str> {
     // Gets a data type's op names from its error for an unknown op. This is needed for `kv` and `log`, which
     // have no workload in the registry.
     fn of<O: Operation>() -> &'static str {
-        match O::read_ask(&Asked { f: String::new(), value: Value::Null }) {
+        match O::read_invocation(&Invocation { f: String::new(), value: Value::Null }) {
             Err(Unreadable::UnknownF { known, .. }) => known,
             _ => "",
         }
@@ -61,7 +61,8 @@ fn workload_with_op(f: &str) -> Option<&'static Entry> {
 fn has_steps(line: Glimpse<'_>) -> bool {
     // In JSON, the steps may be wrapped in a `[key, steps]` pair, so try both forms.
     let is_steps = |value: &Value| {
-        value[0].is_array() && Txn::read_ask(&Asked { f: line.f.to_owned(), value: value.clone() }).is_ok()
+        value[0].is_array()
+            && Txn::read_invocation(&Invocation { f: line.f.to_owned(), value: value.clone() }).is_ok()
     };
     is_steps(line.value) || is_steps(&line.value[1])
 }

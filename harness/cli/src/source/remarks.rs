@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io::BufRead;
 use std::path::Path;
 
-use history::{Answered, Attempt, FINAL_READ, Operation, Plain, Reader, TimeUnit, printable};
+use history::{Attempt, Completion, FINAL_READ, Operation, Plain, Reader, TimeUnit, printable};
 use report::exit::CliError;
 
 use super::file_error;
@@ -41,8 +41,8 @@ pub(crate) struct Remarks {
     /// A value on a lock op that the model ignored, although it [may name a
     /// lock](Reader::possible_lock_name).
     pub(crate) possible_lock_name: Option<String>,
-    /// The first read with a result that [no correct system returns](Reader::with_impossible_answers).
-    pub(crate) impossible_answer: Option<Attempt<Plain, Answered>>,
+    /// The first read with a result that [no correct system returns](Reader::with_impossible_results).
+    pub(crate) impossible_result: Option<Attempt<Plain, Completion>>,
 }
 
 impl Remarks {
@@ -57,7 +57,7 @@ impl Remarks {
         self.is_unended |= reader.unended();
         self.has_ambiguous_lines |= reader.has_ambiguous_lines();
         self.unread_modifiers.extend(reader.unread_modifiers().map(|(name, index)| (name.to_owned(), index)));
-        self.impossible_answer = self.impossible_answer.take().or(reader.impossible_answer().cloned());
+        self.impossible_result = self.impossible_result.take().or(reader.impossible_result().cloned());
         self.possible_lock_name =
             self.possible_lock_name.take().or(reader.possible_lock_name().map(str::to_owned));
         self.has_times |= reader.has_times();

@@ -23,7 +23,7 @@ struct Entry {
 }
 
 impl Entry {
-    fn of(file: usize, line: &Line<Plain, history::Answered>) -> Entry {
+    fn of(file: usize, line: &Line<Plain, history::Completion>) -> Entry {
         match line {
             Line::Client(seen) => Entry {
                 time: seen.time,

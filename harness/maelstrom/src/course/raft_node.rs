@@ -18,8 +18,8 @@ use std::{mem, thread};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use raft::{
-    Answer, Bugs, Config, Envelope, Index, Input, Membership, Mono, NodeId, Now, Output, Payload, Proposal,
-    Raft, Request, RequestId, Restored, SessionId, Timer, Wall, Wanted, codec,
+    Bugs, ClientResponse, Config, Envelope, Index, Input, Membership, Mono, NodeId, Now, Output, Payload,
+    Proposal, Raft, Request, RequestId, Restored, SessionId, Timer, Wall, Wanted, codec,
 };
 use serde_json::{Value, json};
 
@@ -155,11 +155,13 @@ impl Node {
 
         // Error 11 (temporarily unavailable) tells the client that a rejected request definitely had no
         // effect.
-        for answer in output.answer {
-            match answer {
-                Answer::ReadAt { id, index } => self.reads.push((index, id)),
-                Answer::Rejected { id, why } => self.respond(id, error(11, &why.to_string()))?,
-                Answer::Accepted { .. } | Answer::Forwarded { .. } | Answer::Transferred { .. } => {}
+        for response in output.answer {
+            match response {
+                ClientResponse::ReadAt { id, index } => self.reads.push((index, id)),
+                ClientResponse::Rejected { id, why } => self.respond(id, error(11, &why.to_string()))?,
+                ClientResponse::Accepted { .. }
+                | ClientResponse::Forwarded { .. }
+                | ClientResponse::Transferred { .. } => {}
             }
         }
 

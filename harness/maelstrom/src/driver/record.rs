@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::Witness;
-use history::{Answered, History, Line, NodeId, Plain};
+use history::{Completion, History, Line, NodeId, Plain};
 use report::Crash;
 
 use crate::driver::journal::Journal;
 use crate::driver::script::Script;
 
 /// A history whose ops and results are untyped JSON values.
-pub(crate) type PlainHistory = History<Plain, Answered>;
+pub(crate) type PlainHistory = History<Plain, Completion>;
 
 /// The error codes that nodes returned to clients, by the index of the op's invocation.
 pub(crate) type ErrorCodes = BTreeMap<u64, i64>;
@@ -106,7 +106,7 @@ pub(crate) struct Complaint {
 }
 
 /// The lines of a history, in their order.
-pub(crate) fn lines(history: &PlainHistory) -> impl Iterator<Item = Line<Plain, Answered>> {
+pub(crate) fn lines(history: &PlainHistory) -> impl Iterator<Item = Line<Plain, Completion>> {
     // Sort indexes instead of lines, because a long run's results are too large to copy.
     let mut order: Vec<(u64, Source)> = Vec::new();
     for (position, attempt) in history.attempts.iter().enumerate() {

@@ -38,7 +38,7 @@ pub use milestone::Milestone;
 use milestone::Reached;
 pub use profile::{Budget, CI, DEEP, Profile};
 pub use state::State;
-use state::{Answer, Process, Shared};
+use state::{HeldResponse, Process, Shared};
 pub use step::{Ask, Step};
 pub use walk::{Finding, Walks, replay, walk};
 
@@ -219,11 +219,11 @@ impl CacheModel {
 
     /// Sends the held responses that are now ready.
     fn answer(&self, state: &mut State, process: &mut Process) {
-        let answers = std::mem::take(&mut process.answers);
-        for answer in answers {
-            match process.node.progress(&answer.wait) {
-                Progress::Free => self.answered(state, answer.shard, answer.op, answer.found),
-                Progress::Waiting => process.answers.push(answer),
+        let responses = std::mem::take(&mut process.answers);
+        for response in responses {
+            match process.node.progress(&response.wait) {
+                Progress::Free => self.answered(state, response.shard, response.op, response.found),
+                Progress::Waiting => process.answers.push(response),
                 Progress::Void => self.reached.note(Milestone::Void),
             }
         }
@@ -273,7 +273,9 @@ impl CacheModel {
                     self.reached.note(Milestone::Expired);
                 }
                 match outcome {
-                    Outcome::Replied(Some(wait)) => process.answers.push(Answer { shard, op, found, wait }),
+                    Outcome::Replied(Some(wait)) => {
+                        process.answers.push(HeldResponse { shard, op, found, wait });
+                    }
                     Outcome::Replied(None) => immediate.push((shard, op, found)),
                     Outcome::Later(_) => {}
                 }

@@ -86,12 +86,12 @@ pub(super) struct Process {
     /// The index in [`State::maps`] of the latest shard map that this process has received.
     pub(super) version: usize,
     pub(super) time: Millis,
-    pub(super) answers: Vec<Answer>,
+    pub(super) answers: Vec<HeldResponse>,
 }
 
 /// A client response that is held until the replication progress in `wait` has been reached.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Answer {
+pub(super) struct HeldResponse {
     pub(super) shard: usize,
     /// The op's position in the shard's client history, counted from 1.
     pub(super) op: u8,

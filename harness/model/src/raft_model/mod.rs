@@ -314,7 +314,7 @@ impl RaftModel {
             Observation::Sent(envelope) if self.profile.observe_messages => invariants.sent(envelope),
             Observation::Sent(_) => Ok(()),
             Observation::Executed(entry) => invariants.applied(id, entry),
-            Observation::Answered(answer) => invariants.answered(id, answer),
+            Observation::Responded(response) => invariants.answered(id, response),
         });
         match verdict {
             Ok(()) => Ok(self.invariants.intern(invariants, 0)),

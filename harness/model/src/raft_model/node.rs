@@ -20,9 +20,10 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use raft::{
-    Answer, Bugs, Change, Checkpoint, Config, Diverged, Entry, Envelope, HardState, Index, Input, Lease, Log,
-    Membership, Mono, NodeId, Now, Offer, Output, Payload, Persist, PersistId, Proposal, Raft, Request,
-    RequestError, RequestId, Restored, Role, SessionId, Suffix, Tail, Term, Timer, Voters, Wall, Wanted,
+    Bugs, Change, Checkpoint, ClientResponse, Config, Diverged, Entry, Envelope, HardState, Index, Input,
+    Lease, Log, Membership, Mono, NodeId, Now, Offer, Output, Payload, Persist, PersistId, Proposal, Raft,
+    Request, RequestError, RequestId, Restored, Role, SessionId, Suffix, Tail, Term, Timer, Voters, Wall,
+    Wanted,
 };
 
 use super::milestone::{Milestone, Milestones};
@@ -199,7 +200,7 @@ pub(crate) enum Observation {
     Started(Raft),
     Sent(Envelope),
     Executed(Entry),
-    Answered(Answer),
+    Responded(ClientResponse),
 }
 
 /// The response to a client op: the op's number and the register's value.
@@ -457,9 +458,9 @@ impl Effects {
         for entry in out.apply {
             self.execute(entry);
         }
-        for answer in out.answer {
-            self.observed.push(Observation::Answered(answer));
-            self.on_answer(answer);
+        for response in out.answer {
+            self.observed.push(Observation::Responded(response));
+            self.on_answer(response);
         }
     }
 
@@ -487,22 +488,22 @@ impl Effects {
         }
     }
 
-    fn on_answer(&mut self, answer: Answer) {
-        match answer {
-            Answer::Accepted { .. } => {}
-            Answer::Transferred { .. } => self.reached.add(Milestone::Transferred),
-            Answer::Forwarded { .. } => self.reached.add(Milestone::Forwarded),
-            Answer::Rejected { id, why } if id.session == OPERATOR => {
+    fn on_answer(&mut self, response: ClientResponse) {
+        match response {
+            ClientResponse::Accepted { .. } => {}
+            ClientResponse::Transferred { .. } => self.reached.add(Milestone::Transferred),
+            ClientResponse::Forwarded { .. } => self.reached.add(Milestone::Forwarded),
+            ClientResponse::Rejected { id, why } if id.session == OPERATOR => {
                 if why == RequestError::Untransferred {
                     self.reached.add(Milestone::TransferFailed);
                 }
             }
             // A duplicate of the rejected request may still be in flight, so the op's outcome is unknown.
             // Stop waiting for the op, but leave it pending in the history.
-            Answer::Rejected { id, .. } => {
+            ClientResponse::Rejected { id, .. } => {
                 self.node.waiting.retain(|op| ![Waiting::Write(id.seq), Waiting::Read(id.seq)].contains(op));
             }
-            Answer::ReadAt { id, index } => {
+            ClientResponse::ReadAt { id, index } => {
                 let Some(place) = self.node.waiting.iter().position(|op| *op == Waiting::Read(id.seq)) else {
                     return;
                 };

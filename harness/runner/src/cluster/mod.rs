@@ -411,8 +411,8 @@ impl Cluster {
     }
 
     /// Blocks until the future completes. Must not be called from async code.
-    pub(crate) fn wait_for<T>(&self, answer: impl Future<Output = T>) -> T {
-        self.runtime.block_on(answer)
+    pub(crate) fn wait_for<T>(&self, response: impl Future<Output = T>) -> T {
+        self.runtime.block_on(response)
     }
 
     fn member(&mut self, node: NodeId) -> io::Result<&mut Member> {

@@ -325,9 +325,9 @@ impl Cluster {
         }
         let nodes = self.layout.roles.default_role().nodes();
         if self.layout.needs_leader && self.probes.only(nodes).current_leader().await.is_none() {
-            let answer = self.last_answer(*nodes.first().expect("a role has a node"), "leader");
+            let response = self.last_answer(*nodes.first().expect("a role has a node"), "leader");
             return Err(format!(
-                "none of {} reports that it is the leader{answer}; check the key `leader`",
+                "none of {} reports that it is the leader{response}; check the key `leader`",
                 nodes.iter().join(" ")
             ));
         }

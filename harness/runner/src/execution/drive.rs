@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use history::{Answered, Key, Process};
+use history::{Completion, Key, Process};
 use nemesis::{NodeId, Nodes, Time};
 use serde_json::Value;
 use tokio::sync::watch;
@@ -276,9 +276,9 @@ impl<'a> Drive<'a> {
             };
         self.open.push(Box::pin(async move {
             let result = if ends_client {
-                op.answered(&Answered { value: Value::Null, result: None })
+                op.record_completion(&Completion { value: Value::Null, result: None })
             } else {
-                client.ask(&mut op).await
+                client.perform(&mut op).await
             };
             Ended { process, node, client, op, result }
         }));
@@ -327,11 +327,13 @@ mod tests {
     }
 
     impl Client for Scripted {
-        fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
-            let asked = pending.asked().1;
-            ready(match asked.f.as_str() {
-                "write" if asked == INVALID_OP.ask() => Err(InvalidResponse("42".to_owned()).into()),
-                "read" => pending.answered(&Answered { value: Value::Null, result: None }),
+        fn perform<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+            let invocation = pending.invocation().1;
+            ready(match invocation.f.as_str() {
+                "write" if invocation == INVALID_OP.invocation() => {
+                    Err(InvalidResponse("42".to_owned()).into())
+                }
+                "read" => pending.record_completion(&Completion { value: Value::Null, result: None }),
                 "write" => {
                     pending.unknown("lost".to_owned());
                     Ok(())

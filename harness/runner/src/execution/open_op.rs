@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use history::{Answered, Asked, Key, Operation as _, Outcome};
+use history::{Completion, Invocation, Key, Operation as _, Outcome};
 use workload::Workload;
 use workload::redis::{Command, Commands, Dialect, Reply as RedisReply};
 use workload::registry::{Exchange, Translations};
@@ -52,17 +52,17 @@ impl<W: Workload> Open<W> {
 }
 
 impl<W: Workload> TypedOp for Open<W> {
-    fn asked(&self) -> (Option<&Key>, Asked) {
-        (self.key.as_ref(), self.op.ask())
+    fn invocation(&self) -> (Option<&Key>, Invocation) {
+        (self.key.as_ref(), self.op.invocation())
     }
 
     fn ends_client(&self) -> bool {
         self.workload.ends_client(&self.op)
     }
 
-    fn succeed(&mut self, answer: &Answered) -> Result<(), ClientError> {
-        let ret = self.op.read_answer(answer).map_err(|why| {
-            if self.op.is_impossible(answer) {
+    fn succeed(&mut self, completion: &Completion) -> Result<(), ClientError> {
+        let ret = self.op.read_completion(completion).map_err(|why| {
+            if self.op.is_impossible(completion) {
                 InvalidResponse(format!("something that no correct system returns: {why}")).into()
             } else {
                 ClientError::Program(why.to_string())
@@ -136,7 +136,7 @@ impl<W: Workload> RedisOp for Open<W> {
 
 /// Executes one op with `client` and returns the outcome. SQL clients use the table of registers.
 #[cfg(test)]
-pub(crate) async fn ask<W: workload::store::Asking + Commands>(
+pub(crate) async fn perform<W: workload::store::StoreOps + Commands>(
     client: &mut dyn crate::cluster::interface::protocol::Client,
     workload: &W,
     key: Option<&Key>,
@@ -152,7 +152,7 @@ pub(crate) async fn ask<W: workload::store::Asking + Commands>(
     let translations = Translations::NONE.with_store().with_redis();
     let open = Open::new(workload, translations, key, op);
     let mut pending = PendingOp::new(Box::new(open), workload::PATIENCE, sql);
-    client.ask(&mut pending).await?;
+    client.perform(&mut pending).await?;
     Ok(Open::<W>::downcast(pending.typed).outcome.expect("a client records an outcome or returns an error"))
 }
 

@@ -260,7 +260,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
                 {
                     secrets.conceal_passwords(call.arguments_mut());
                 }
-                let line = self.recorder.invoke(process, NodeId(node.0), key.clone(), op.ask())?;
+                let line = self.recorder.invoke(process, NodeId(node.0), key.clone(), op.invocation())?;
                 self.observe(line, Kind::Invoke(op.clone()));
                 let workload = Arc::clone(&self.workload);
                 let sql = self.sql.map(|terms| Terms { stays_open: workload.stays_open(&op), ..terms });
@@ -310,7 +310,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         };
         if let Some(Cause::Doubt(why)) = &cause {
             self.recorder
-                .add_doubt(format!("a check in the client failed at the op `{}`: {why}", op.ask().f));
+                .add_doubt(format!("a check in the client failed at the op `{}`: {why}", op.invocation().f));
         }
 
         // Record the outcome. A conflict or a logout affects the process's next operation, so also report
@@ -322,7 +322,8 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             is_conflict,
             is_late_success,
         };
-        let line = self.recorder.complete(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
+        let line =
+            self.recorder.complete(process, outcome.map(|ret| op.completion(ret)), invalid, meaning)?;
         self.observe(line, outcome.into());
         if has_failed && cause == Some(Cause::Conflict) {
             self.clients.conflicted(process);

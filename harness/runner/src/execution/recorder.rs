@@ -13,14 +13,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use history::{Answered, Asked, Key, Kind, NemesisOp, Observation, Outcome, Plain, Process, Writer};
+use history::{Completion, Invocation, Key, Kind, NemesisOp, Observation, Outcome, Plain, Process, Writer};
 use nemesis::{NodeId, Nodes, Time};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use workload::store::InvalidResponse;
 
 use crate::error::Error;
-use crate::execution::coverage::op_log::{Answer, LoggedOp, OpLog, Phase, Reason};
+use crate::execution::coverage::op_log::{LoggedOp, LoggedOutcome, OpLog, Phase, Reason};
 use crate::execution::coverage::symptoms::symptom;
 use crate::execution::latency::Latencies;
 pub(crate) use crate::execution::violations::Violation;
@@ -140,7 +140,7 @@ pub(crate) struct Meaning {
 }
 
 /// A client's history line, without the workload's types.
-pub(crate) type PlainLine = Observation<Plain, Answered>;
+pub(crate) type PlainLine = Observation<Plain, Completion>;
 
 impl Recorder {
     /// Creates a recorder that writes the history to `file`. Timestamps are relative to this call.
@@ -296,12 +296,13 @@ impl Recorder {
         process: Process,
         node: NodeId,
         key: Option<Key>,
-        asked: Asked,
+        invocation: Invocation,
     ) -> Result<PlainLine, Error> {
         let mut inner = self.lock();
         let time = self.time().0;
-        let f = asked.f.clone();
-        let seen = inner.writer.invoke(time, process, Some(history::NodeId(node.0)), key, Plain(asked))?;
+        let f = invocation.f.clone();
+        let seen =
+            inner.writer.invoke(time, process, Some(history::NodeId(node.0)), key, Plain(invocation))?;
         let met_fault = inner.faults > usize::from(self.is_injecting());
         inner.open.insert(process, Open { began: time, index: seen.index, f, node, met_fault });
         inner.tally.invoked += 1;
@@ -313,7 +314,7 @@ impl Recorder {
     pub(crate) fn complete(
         &self,
         process: Process,
-        mut outcome: Outcome<Answered>,
+        mut outcome: Outcome<Completion>,
         invalid: Option<InvalidResponse>,
         meaning: Meaning,
     ) -> Result<PlainLine, Error> {
@@ -407,12 +408,12 @@ impl Recorder {
 impl Inner {
     fn log(&mut self, open: &Open, seen: &PlainLine, meaning: Meaning, original_error: Option<&str>) {
         let Meaning { is_write, is_read, is_rejected, is_conflict, is_late_success } = meaning;
-        let (answer, error) = match &seen.kind {
-            Kind::Fail(why) if is_rejected => (Answer::Rejection, Some(why.as_str())),
-            _ if is_rejected => (Answer::Rejection, None),
-            Kind::Ok(_) | Kind::Invoke(_) => (Answer::Success, None),
-            Kind::Fail(why) => (Answer::Failure(Reason::of(why)), Some(why.as_str())),
-            Kind::Info(why) => (Answer::Unknown, Some(why.as_str())),
+        let (outcome, error) = match &seen.kind {
+            Kind::Fail(why) if is_rejected => (LoggedOutcome::Rejection, Some(why.as_str())),
+            _ if is_rejected => (LoggedOutcome::Rejection, None),
+            Kind::Ok(_) | Kind::Invoke(_) => (LoggedOutcome::Success, None),
+            Kind::Fail(why) => (LoggedOutcome::Failure(Reason::of(why)), Some(why.as_str())),
+            Kind::Info(why) => (LoggedOutcome::Unknown, Some(why.as_str())),
         };
         let began = Time(open.began);
         let phase = match self.faults {
@@ -429,7 +430,7 @@ impl Inner {
             is_write,
             is_read,
             phase,
-            answer,
+            outcome,
             is_conflict,
             is_late_success,
             count: 1,
@@ -476,12 +477,12 @@ mod tests {
     use super::*;
     use crate::execution::violations::MAX_KEPT;
 
-    fn op(f: &str) -> Asked {
-        Asked { f: f.to_owned(), value: Value::Null }
+    fn op(f: &str) -> Invocation {
+        Invocation { f: f.to_owned(), value: Value::Null }
     }
 
-    fn ok() -> Outcome<Answered> {
-        Outcome::Ok(Answered { value: Value::Null, result: None })
+    fn ok() -> Outcome<Completion> {
+        Outcome::Ok(Completion { value: Value::Null, result: None })
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! A generator that replays a fixed list of ops at their recorded times, instead of generating random ops.
 
-use history::{Asked, Key, Observation, Operation, Process};
+use history::{Invocation, Key, Observation, Operation, Process};
 use workload::{Generator, Next, Now};
 
 use crate::error::Error;
@@ -15,7 +15,7 @@ impl<O: Operation> Script<O> {
     pub(super) fn new(scripted: &[ScriptedOp], clients: usize) -> Result<Script<O>, Error> {
         let mut ops = Vec::new();
         for ScriptedOp { key, f, value, .. } in scripted {
-            match O::read_ask(&Asked { f: f.clone(), value: value.clone() }) {
+            match O::read_invocation(&Invocation { f: f.clone(), value: value.clone() }) {
                 Ok(op) => ops.push((key.clone(), op)),
                 Err(why) => {
                     return Err(Error::Plan(format!(

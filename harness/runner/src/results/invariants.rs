@@ -242,11 +242,11 @@ fn last_writes<O: Operation>(history: &History<O, O::Ret>, before: Moment) -> Ve
 /// Returns, for example, `book {"seat":7} → ok {"id":3}`. Shortens the request so that the outcome fits into
 /// `width`.
 fn describe<O: Operation>(op: &Attempt<O, O::Ret>, width: usize) -> String {
-    let asked = op.op.ask();
+    let invocation = op.op.invocation();
     let (outcome, result) = outcome_and_result(op);
     let shortest = if op.is_open() { "… → outcome unknown: …" } else { "… → failed: …" };
-    let room = width.saturating_sub(shortest.chars().count()).max(asked.f.len());
-    let request = truncate(&format!("{}{}", asked.f, value(&asked.value)), room);
+    let room = width.saturating_sub(shortest.chars().count()).max(invocation.f.len());
+    let request = truncate(&format!("{}{}", invocation.f, value(&invocation.value)), room);
     format!("{request} → {}{}", cut(&outcome), value(&result))
 }
 

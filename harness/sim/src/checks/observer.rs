@@ -6,7 +6,7 @@ use std::hash::Hash;
 use litemap::LiteMap;
 use raft::machine::Attachment;
 use raft::script::{Move, What};
-use raft::{Answer, EntryId, Index, Invariants, NodeId, Raft, RequestId, StateMachine};
+use raft::{ClientResponse, EntryId, Index, Invariants, NodeId, Raft, RequestId, StateMachine};
 use replica::{CallId, Discarded, Effects, Fate, Noted, Outcome, Replica};
 use wal::Source;
 
@@ -52,7 +52,7 @@ fn count_lease_reads<R>(asked: &[RequestId], node: &Raft, events: &[Noted<R>]) -
         return 0;
     }
     let immediate = |event: &&Noted<R>| match event {
-        Noted::Answered(Answer::ReadAt { id, .. }) => asked.contains(id),
+        Noted::Responded(ClientResponse::ReadAt { id, .. }) => asked.contains(id),
         _ => false,
     };
     events.iter().filter(immediate).count() as u64
@@ -97,7 +97,7 @@ impl<'a> Observer<'a> {
         let events = replica.take_journal();
         // Register new reads first, because they need not see entries that were committed in the same step.
         let asked = events.iter().filter_map(|event| match event {
-            Noted::Asked(reads) => Some(reads),
+            Noted::ReadsSubmitted(reads) => Some(reads),
             _ => None,
         });
         let asked: Vec<RequestId> = asked.flatten().copied().collect();
@@ -143,12 +143,12 @@ impl<'a> Observer<'a> {
                 self.attached.push((source, number, attachment));
                 executions.attached(node, number, attachment)
             }
-            Noted::Answered(answer) => invariants.answered(node, &answer).map_err(Breach::Invariant),
+            Noted::Responded(response) => invariants.answered(node, &response).map_err(Breach::Invariant),
             Noted::Given(input) => {
                 self.view.record_input(self.now, node, What::Given(input));
                 Ok(())
             }
-            Noted::Asked(_) => Ok(()),
+            Noted::ReadsSubmitted(_) => Ok(()),
             Noted::Discarded(snapshot, why) => {
                 self.discarded.push((snapshot, why));
                 Ok(())

@@ -321,11 +321,13 @@ impl<O: Operation<Ret: Debug> + Debug + 'static> ClientHistory for HistoryOf<O> 
             };
             let outcome = match kind {
                 Kind::Invoke(op) => {
-                    writer.invoke(time, process, node, key.clone(), Plain(op.ask())).expect(WELL_FORMED);
+                    writer
+                        .invoke(time, process, node, key.clone(), Plain(op.invocation()))
+                        .expect(WELL_FORMED);
                     continue;
                 }
                 // The serialized form of a result depends on its operation, so look up the invocation.
-                Kind::Ok(ret) => Outcome::Ok(self.op_before(place, process).answer(ret)),
+                Kind::Ok(ret) => Outcome::Ok(self.op_before(place, process).completion(ret)),
                 Kind::Fail(why) => Outcome::Fail(why.clone()),
                 Kind::Info(why) => Outcome::Info(why.clone()),
             };

@@ -33,7 +33,7 @@ use crate::system::{Machine, Removal};
 /// The minimum interval between two checks by the operator, in nanoseconds.
 pub(crate) const POLL_INTERVAL: u64 = 50_000_000;
 /// The timeout for the operator's requests, in nanoseconds.
-const ANSWER_TIMEOUT: u64 = 2_000_000_000;
+const RESPONSE_TIMEOUT: u64 = 2_000_000_000;
 /// How long a membership change may still take effect if there was no response, in nanoseconds.
 const PENDING_CHANGE_TIMEOUT: u64 = 10_000_000_000;
 /// The start of the call ID range for the operator's requests.
@@ -363,7 +363,7 @@ impl Operator {
         let name = CallId(self.calls);
         cluster.trace_line(|| format!("the operator asks {} for {call:?}", describe_slot(at)));
         cluster.call(at, name, call);
-        self.pending = Some(Pending { call: name, until: cluster.now + ANSWER_TIMEOUT });
+        self.pending = Some(Pending { call: name, until: cluster.now + RESPONSE_TIMEOUT });
     }
 
     /// Handles a call that couldn't connect to its node. Returns false if the call wasn't made by the

@@ -10,7 +10,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::marker::PhantomData;
 
-use history::{Asked, Key, Kind, Line, Observation, Operation, Process, Unreadable};
+use history::{Invocation, Key, Kind, Line, Observation, Operation, Process, Unreadable};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use workload::{Generator, Next, Now};
@@ -46,7 +46,7 @@ pub struct ReplayOp {
 impl ReplayOp {
     /// Parses the op into the workload's op type.
     pub(crate) fn read<O: Operation>(&self) -> Result<O, Unreadable> {
-        O::read_ask(&Asked { f: self.f.clone(), value: self.value.clone() })
+        O::read_invocation(&Invocation { f: self.f.clone(), value: self.value.clone() })
     }
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn record<O: Operation>(
         if is_final_read && key.as_ref().is_some_and(|key| !finished.insert(key.clone())) {
             return None;
         }
-        let Asked { f, value } = op.ask();
+        let Invocation { f, value } = op.invocation();
         let client = process.0 % concurrency as u64;
         Some(ReplayOp { time: *time, client, key: key.clone(), f, value, is_final_read })
     });

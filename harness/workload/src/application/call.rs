@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use history::{Answered, Asked, Attempt, History, Operation, Outcome, Plain, Unreadable};
+use history::{Attempt, Completion, History, Invocation, Operation, Outcome, Plain, Unreadable};
 use serde_json::Value;
 
 use super::retries::merge_retries;
@@ -43,7 +43,7 @@ impl Call {
 /// Records whether a history file puts the results of one kind of op in the `value` field, the `result` field
 /// or both.
 #[derive(Clone, Copy, Default)]
-struct AnswerFields {
+struct ResultFields {
     value: bool,
     result: bool,
 }
@@ -54,14 +54,14 @@ struct AnswerFields {
 /// the result in `value`, while other clients echo the argument there. The other completions of the same kind
 /// of op show which convention applies. If they have results in both fields or in neither, the result is
 /// marked as unclear.
-pub fn calls_of(history: History<Plain, Answered>) -> History<Call, Value> {
-    let mut fields: BTreeMap<String, AnswerFields> = BTreeMap::new();
+pub fn calls_of(history: History<Plain, Completion>) -> History<Call, Value> {
+    let mut fields: BTreeMap<String, ResultFields> = BTreeMap::new();
     for attempt in &history.attempts {
         let Plain(asked) = &attempt.op;
         let used = fields.entry(asked.f.clone()).or_default();
         match attempt.ret() {
-            Some(Answered { result: Some(_), .. }) => used.result = true,
-            Some(Answered { value, .. }) if *value != asked.value && !value.is_null() => used.value = true,
+            Some(Completion { result: Some(_), .. }) => used.result = true,
+            Some(Completion { value, .. }) if *value != asked.value && !value.is_null() => used.value = true,
             _ => {}
         }
     }
@@ -69,12 +69,12 @@ pub fn calls_of(history: History<Plain, Answered>) -> History<Call, Value> {
     let History { attempts, nemesis, lines, torn } = history;
     let attempts = attempts.into_iter().map(|attempt| {
         let Attempt { process, node, key, op: Plain(asked), invoked, completed, outcome } = attempt;
-        let mut op = Call::read_ask(&asked).expect("a call accepts any op name");
+        let mut op = Call::read_invocation(&asked).expect("a call accepts any op name");
         let used = fields[&op.f];
-        let answers_in_value = used.value && !used.result;
+        let results_in_value = used.value && !used.result;
         let outcome = match outcome {
-            Outcome::Ok(Answered { result: Some(answer), .. }) => Outcome::Ok(answer),
-            Outcome::Ok(Answered { value, .. }) if value != asked.value || answers_in_value => {
+            Outcome::Ok(Completion { result: Some(answer), .. }) => Outcome::Ok(answer),
+            Outcome::Ok(Completion { value, .. }) if value != asked.value || results_in_value => {
                 Outcome::Ok(value)
             }
             Outcome::Ok(_) => {
@@ -99,15 +99,15 @@ impl Operation for Call {
 
     const TIMES_MAY_DECREASE: bool = true;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let mut value = self.value.clone();
         if let Some(index) = self.retry_of {
             value[RETRY_OF] = index.into();
         }
-        Asked { f: self.f.clone(), value }
+        Invocation { f: self.f.clone(), value }
     }
 
-    fn read_ask(Asked { f, value }: &Asked) -> Result<Call, Unreadable> {
+    fn read_invocation(Invocation { f, value }: &Invocation) -> Result<Call, Unreadable> {
         // A history doesn't record which ops are read-only, so guess from the name.
         let is_write = !matches!(f.as_str(), "read" | "get");
         let mut value = value.clone();
@@ -116,17 +116,17 @@ impl Operation for Call {
         Ok(Call { f: f.clone(), value, is_write, is_answer_unclear: false, retry_of })
     }
 
-    fn answer(&self, ret: &Value) -> Answered {
+    fn completion(&self, ret: &Value) -> Completion {
         if self.value.is_null() {
-            return Answered { value: ret.clone(), result: None };
+            return Completion { value: ret.clone(), result: None };
         }
-        Answered { value: self.ask().value, result: Some(ret.clone()).filter(|ret| !ret.is_null()) }
+        Completion { value: self.invocation().value, result: Some(ret.clone()).filter(|ret| !ret.is_null()) }
     }
 
-    fn read_answer(&self, Answered { value, result }: &Answered) -> Result<Value, Unreadable> {
+    fn read_completion(&self, Completion { value, result }: &Completion) -> Result<Value, Unreadable> {
         Ok(match result {
             Some(result) => result.clone(),
-            None if *value == self.value || *value == self.ask().value => Value::Null,
+            None if *value == self.value || *value == self.invocation().value => Value::Null,
             None => value.clone(),
         })
     }

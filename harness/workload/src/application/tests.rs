@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use checker::{Budget, Caveat, Verdict, kv};
-use history::{Answered, Asked, Attempt, History, Operation, Outcome};
+use history::{Attempt, Completion, History, Invocation, Operation, Outcome};
 use rand::RngExt as _;
 use serde_json::json;
 
@@ -138,7 +138,7 @@ fn idempotent_op_is_repeated_with_the_same_arguments_and_user() {
         assert_eq!(retry.op.f, "pay");
         assert_eq!(retry.op.value, first.op.value);
         assert_eq!(user(retry.process), user(first.process));
-        assert_eq!(Call::read_ask(&retry.op.ask()).unwrap(), retry.op);
+        assert_eq!(Call::read_invocation(&retry.op.invocation()).unwrap(), retry.op);
     }
     let (concurrent, later): (Vec<_>, Vec<_>) =
         pairs.into_iter().partition(|[first, retry]| Some(retry.invoked) < first.completed);
@@ -232,12 +232,13 @@ fn string_history(seed: u64) -> History<Call, Value> {
 fn as_built_in(history: &History<Call, Value>) -> History<kv::Op, <kv::Op as Operation>::Ret> {
     let convert = |attempt: &Attempt<Call, Value>| {
         let value = attempt.op.value["text"].clone();
-        let op = kv::Op::read_ask(&Asked { f: attempt.op.f.clone(), value: value.clone() }).unwrap();
-        let answered = |ret: &Value| Answered {
+        let op =
+            kv::Op::read_invocation(&Invocation { f: attempt.op.f.clone(), value: value.clone() }).unwrap();
+        let answered = |ret: &Value| Completion {
             value: if ret.is_null() { value.clone() } else { ret.clone() },
             result: None,
         };
-        let outcome = attempt.outcome.map(|ret| op.read_answer(&answered(ret)).unwrap());
+        let outcome = attempt.outcome.map(|ret| op.read_completion(&answered(ret)).unwrap());
         let Attempt { process, node, invoked, completed, .. } = *attempt;
         Attempt { process, node, key: None, op, invoked, completed, outcome }
     };

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use checker::{Assessment, Budget, Caveat, Checker, Verdict, Witness};
-use history::{Answered, Asked, Attempt, FINAL_READ, History, Operation, Unreadable};
+use history::{Attempt, Completion, FINAL_READ, History, Invocation, Operation, Unreadable};
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 
@@ -48,21 +48,21 @@ impl Operation for Op {
     /// The sum that was read, or the number that was added.
     type Ret = i64;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         match *self {
-            Op::Add(delta) => Asked { f: "add".to_owned(), value: delta.into() },
+            Op::Add(delta) => Invocation { f: "add".to_owned(), value: delta.into() },
             Op::Read { is_final } => ask_read(is_final),
         }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        match asked.f.as_str() {
-            "add" => asked
+    fn read_invocation(invocation: &Invocation) -> Result<Op, Unreadable> {
+        match invocation.f.as_str() {
+            "add" => invocation
                 .value
                 .as_i64()
                 .map(Op::Add)
-                .ok_or_else(|| bad("value", "add", "a whole number", &asked.value)),
-            "read" => Ok(Op::Read { is_final: is_final(asked)? }),
+                .ok_or_else(|| bad("value", "add", "a whole number", &invocation.value)),
+            "read" => Ok(Op::Read { is_final: is_final(invocation)? }),
             other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "add and read" }),
         }
     }
@@ -71,11 +71,11 @@ impl Operation for Op {
         (name == FINAL_READ && self.is_read()).then_some(Op::Read { is_final: true })
     }
 
-    fn answer(&self, ret: &i64) -> Answered {
-        Answered { value: (*ret).into(), result: None }
+    fn completion(&self, ret: &i64) -> Completion {
+        Completion { value: (*ret).into(), result: None }
     }
 
-    fn read_answer(&self, Answered { value, .. }: &Answered) -> Result<i64, Unreadable> {
+    fn read_completion(&self, Completion { value, .. }: &Completion) -> Result<i64, Unreadable> {
         match *self {
             Op::Add(delta) if value.is_null() || *value == delta => Ok(delta),
             Op::Add(_) => Err(bad("value", "add", "the same as in its invocation, or null", value)),

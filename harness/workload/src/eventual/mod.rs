@@ -21,7 +21,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::{Assessment, By, Caveat, Verdict, Witness};
-use history::{Asked, Attempt, Key, Operation, Unreadable};
+use history::{Attempt, Invocation, Key, Operation, Unreadable};
 use serde_json::Value;
 
 pub(crate) use self::counter::definition as counter;
@@ -45,7 +45,7 @@ const MAX_SETTLE: u32 = 40;
 const FINAL: &str = "final";
 
 /// Parses a read's invocation, and returns true if it is marked as a final read.
-fn is_final(Asked { f, value }: &Asked) -> Result<bool, Unreadable> {
+fn is_final(Invocation { f, value }: &Invocation) -> Result<bool, Unreadable> {
     match value {
         Value::Null => Ok(false),
         value if value == FINAL => Ok(true),
@@ -53,8 +53,8 @@ fn is_final(Asked { f, value }: &Asked) -> Result<bool, Unreadable> {
     }
 }
 
-fn ask_read(is_final: bool) -> Asked {
-    Asked { f: "read".to_owned(), value: if is_final { FINAL.into() } else { Value::Null } }
+fn ask_read(is_final: bool) -> Invocation {
+    Invocation { f: "read".to_owned(), value: if is_final { FINAL.into() } else { Value::Null } }
 }
 
 /// The ops on one key, in the order of their invocations.
@@ -77,7 +77,7 @@ fn assess_keys<O: Operation>(
     // Add a caveat if a key has no successful final read, because lost adds on that key would go unnoticed.
     let reads = attempts.iter().filter(|attempt| attempt.op.is_read() && attempt.ret().is_some());
     let read: BTreeSet<_> =
-        reads.filter(|read| read.op.ask().value == FINAL).map(|read| read.key.as_ref()).collect();
+        reads.filter(|read| read.op.invocation().value == FINAL).map(|read| read.key.as_ref()).collect();
     let mut assessment = Assessment::new(verdict, Vec::new());
     assessment.caveat = keys.keys().find(|key| !read.contains(*key)).map(|key| {
         let key = key.map_or_default(|key| format!(" of key {key}"));

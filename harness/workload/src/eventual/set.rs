@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use checker::{Assessment, Budget, Checker, Fates, Verdict, Witness};
-use history::{Answered, Asked, Attempt, FINAL_READ, History, Operation, Unreadable, printable};
+use history::{Attempt, Completion, FINAL_READ, History, Invocation, Operation, Unreadable, printable};
 use rand_chacha::ChaCha8Rng;
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
@@ -84,19 +84,19 @@ impl Op {
 impl Operation for Op {
     type Ret = Ret;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         match self {
-            Op::Add(element) => Asked { f: "add".to_owned(), value: element.to_json() },
-            Op::Broadcast(element) => Asked { f: "broadcast".to_owned(), value: element.to_json() },
+            Op::Add(element) => Invocation { f: "add".to_owned(), value: element.to_json() },
+            Op::Broadcast(element) => Invocation { f: "broadcast".to_owned(), value: element.to_json() },
             Op::Read { is_final } => ask_read(*is_final),
         }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        match asked.f.as_str() {
-            "add" => Ok(Op::Add(Element::read(&asked.value))),
-            "broadcast" => Ok(Op::Broadcast(Element::read(&asked.value))),
-            "read" => Ok(Op::Read { is_final: is_final(asked)? }),
+    fn read_invocation(invocation: &Invocation) -> Result<Op, Unreadable> {
+        match invocation.f.as_str() {
+            "add" => Ok(Op::Add(Element::read(&invocation.value))),
+            "broadcast" => Ok(Op::Broadcast(Element::read(&invocation.value))),
+            "read" => Ok(Op::Read { is_final: is_final(invocation)? }),
             other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "add, broadcast and read" }),
         }
     }
@@ -105,13 +105,13 @@ impl Operation for Op {
         (name == FINAL_READ && self.is_read()).then_some(Op::Read { is_final: true })
     }
 
-    fn answer(&self, elements: &Ret) -> Answered {
+    fn completion(&self, elements: &Ret) -> Completion {
         let value =
             self.added().map_or_else(|| elements.iter().map(Element::to_json).collect(), Element::to_json);
-        Answered { value, result: None }
+        Completion { value, result: None }
     }
 
-    fn read_answer(&self, Answered { value, .. }: &Answered) -> Result<Ret, Unreadable> {
+    fn read_completion(&self, Completion { value, .. }: &Completion) -> Result<Ret, Unreadable> {
         match (self.added(), value) {
             (Some(added), _) if value.is_null() || Element::read(value) == *added => Ok(Ret::default()),
             (Some(_), _) => Err(bad("value", "add", "the same as in its invocation, or null", value)),

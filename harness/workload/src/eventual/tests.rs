@@ -87,7 +87,7 @@ fn counter_agrees_with_brute_force() {
     };
     compare(&EventualCounters { settle: SETTLE }, draw, |history, read| {
         let (is_final, value) = (read.op == Op::Read { is_final: true }, *read.ret().unwrap());
-        let sum = |choice: &Vec<&Op>| choice.iter().map(|op| op.ask().value.as_i64().unwrap()).sum();
+        let sum = |choice: &Vec<&Op>| choice.iter().map(|op| op.invocation().value.as_i64().unwrap()).sum();
         let sums: BTreeSet<i64> = choices(history, read, is_final).iter().map(sum).collect();
         if is_final { sums.contains(&value) } else { (sums.first()..=sums.last()).contains(&Some(&value)) }
     });
@@ -106,7 +106,8 @@ fn set_agrees_with_brute_force() {
     compare(&EventualSets { settle: SETTLE }, draw, |history, read| {
         let (is_final, shown) = (read.op == Op::Read { is_final: true }, read.ret().unwrap());
         let is_shown = |choice: &Vec<&Op>| {
-            let added: BTreeSet<_> = choice.iter().map(|op| op.ask().value.as_i64().unwrap()).collect();
+            let added: BTreeSet<_> =
+                choice.iter().map(|op| op.invocation().value.as_i64().unwrap()).collect();
             added.len() == shown.len() && added.iter().all(|added| shown.contains(&Element::Integer(*added)))
         };
         let mut earlier = history

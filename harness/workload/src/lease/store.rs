@@ -11,14 +11,15 @@ use crate::Locks;
 use crate::store::reply::only;
 use crate::store::request::{object, text, unchanged, whole};
 use crate::store::{
-    Answer, Asked, Asking, InvalidResponse, Keys, Lease, OVERTAKEN, Put, Reply, Request, Revision, Step, Txn,
+    Answer, InvalidResponse, Keys, Lease, NextStep, OVERTAKEN, Put, Reply, Request, Revision, Step, StoreOps,
+    Txn,
 };
 
 /// The current step of a lease op, which can take several requests.
 #[derive(Clone, Copy, Debug)]
 pub enum Stage {
     /// Taking or releasing the lock.
-    Lock(<Locks as Asking>::Open),
+    Lock(<Locks as StoreOps>::Open),
     /// Reading the holder's current lease ID.
     Reading,
     /// Renewing the lease.
@@ -29,7 +30,7 @@ pub enum Stage {
     Moving,
 }
 
-impl Asking for Leases {
+impl StoreOps for Leases {
     type Open = Stage;
 
     fn begin(&self, op: &Op, key: Option<&Key>) -> (Request, Stage) {
@@ -48,28 +49,28 @@ impl Asking for Leases {
         key: Option<&Key>,
         stage: Stage,
         reply: Reply,
-    ) -> Result<Asked<Self>, InvalidResponse> {
+    ) -> Result<NextStep<Self>, InvalidResponse> {
         let (Op::Acquire(number) | Op::Write(number) | Op::Release(number)) = *op;
         let name = object(key);
         let new_lease = Lease(number.cast_signed());
         let has_lease = reply.answer != Answer::NoLease;
-        let failed = |why: &str| Asked::Over(Outcome::Fail(why.to_owned()));
+        let failed = |why: &str| NextStep::Over(Outcome::Fail(why.to_owned()));
         Ok(match stage {
             Stage::Lock(stage) => match LOCKS.advance(op, key, stage, reply)? {
-                Asked::Over(outcome) => Asked::Over(outcome),
-                Asked::Again(request, stage) => Asked::Again(request, Stage::Lock(stage)),
+                NextStep::Over(outcome) => NextStep::Over(outcome),
+                NextStep::Again(request, stage) => NextStep::Again(request, Stage::Lock(stage)),
             },
             Stage::Reading => extend(Claim::of(number), name, reply)?,
-            Stage::Renewing => Asked::Over(Outcome::Ok(Ret::of(has_lease))),
+            Stage::Renewing => NextStep::Over(Outcome::Ok(Ret::of(has_lease))),
             Stage::Granting(since) => {
                 let conditions = vec![unchanged(whole(name), since)];
                 let steps = vec![Step::PutWith(Put { key: whole(name), value: text(number) }, new_lease)];
-                Asked::Again(Request::Txn(Txn { conditions, steps }), Stage::Moving)
+                NextStep::Again(Request::Txn(Txn { conditions, steps }), Stage::Moving)
             }
             Stage::Moving if !has_lease => failed("the lease ended before it was used"),
             Stage::Moving => {
                 if reply.txn()?.succeeded {
-                    Asked::Over(Outcome::Ok(Ret::Done))
+                    NextStep::Over(Outcome::Ok(Ret::Done))
                 } else {
                     failed(OVERTAKEN)
                 }
@@ -79,17 +80,17 @@ impl Asking for Leases {
 }
 
 /// Starts the renewal or move, if the read shows that the client still holds the lock.
-fn extend(claim: Claim, name: &str, reply: Reply) -> Result<Asked<Leases>, InvalidResponse> {
-    let lost = Asked::Over(Outcome::Ok(Ret::Refused));
+fn extend(claim: Claim, name: &str, reply: Reply) -> Result<NextStep<Leases>, InvalidResponse> {
+    let lost = NextStep::Over(Outcome::Ok(Ret::Refused));
     let Some(found) = only(reply.range()?, name)? else { return Ok(lost) };
     let lease: u64 = found.number()?;
     if Claim::of(lease).hold != claim.hold {
         return Ok(lost);
     }
     Ok(if claim.purpose == Purpose::Renew {
-        Asked::Again(Request::Renew(Lease(lease.cast_signed())), Stage::Renewing)
+        NextStep::Again(Request::Renew(Lease(lease.cast_signed())), Stage::Renewing)
     } else {
         let grant = Request::Grant(Lease(claim.number().cast_signed()), TTL_SECONDS);
-        Asked::Again(grant, Stage::Granting(found.modified))
+        NextStep::Again(grant, Stage::Granting(found.modified))
     })
 }

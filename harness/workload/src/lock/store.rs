@@ -13,8 +13,8 @@ use super::{Locks, register};
 use crate::store::reply::only;
 use crate::store::request::{object, part, text, unchanged, whole};
 use crate::store::{
-    Answer, Asked, Asking, InvalidResponse, KeyValue, Keys, Lease, OVERTAKEN, Put, Reply, Request, Revision,
-    Step, Txn,
+    Answer, InvalidResponse, KeyValue, Keys, Lease, NextStep, OVERTAKEN, Put, Reply, Request, Revision, Step,
+    StoreOps, Txn,
 };
 
 /// The current step of a lock op, which can take several requests.
@@ -38,7 +38,7 @@ fn place(op: &Op, key: Option<&Key>) -> Bytes {
     }
 }
 
-impl Asking for Locks {
+impl StoreOps for Locks {
     type Open = Stage;
 
     fn begin(&self, op: &Op, key: Option<&Key>) -> (Request, Stage) {
@@ -54,7 +54,7 @@ impl Asking for Locks {
         key: Option<&Key>,
         stage: Stage,
         reply: Reply,
-    ) -> Result<Asked<Self>, InvalidResponse> {
+    ) -> Result<NextStep<Self>, InvalidResponse> {
         let (Op::Acquire(number) | Op::Write(number) | Op::Release(number)) = *op;
         let name = object(key);
         let key = place(op, key);
@@ -63,7 +63,7 @@ impl Asking for Locks {
         let unless_changed = |since, step| {
             Request::Txn(Txn { conditions: vec![unchanged(key.clone(), since)], steps: vec![step] })
         };
-        let over = |ret| Asked::Over(Outcome::Ok(ret));
+        let over = |ret| NextStep::Over(Outcome::Ok(ret));
         let has_lease = reply.answer != Answer::NoLease;
         Ok(match (op, stage) {
             (Op::Release(_), _) => over(Ret::of(has_lease)),
@@ -72,17 +72,17 @@ impl Asking for Locks {
                 let known: u64 = found.as_ref().map_or(Ok(0), KeyValue::number)?;
                 match (op, found.map(|known| known.modified)) {
                     (Op::Write(_), _) if known > number => over(Ret::Refused),
-                    (Op::Write(_), since) => Asked::Again(
+                    (Op::Write(_), since) => NextStep::Again(
                         unless_changed(since.unwrap_or(Revision(0)), Step::Put(put)),
                         Stage::Changing,
                     ),
                     (_, None) => {
-                        Asked::Again(Request::Grant(lease, self.expiry_ms.div_ceil(1000)), Stage::Granting)
+                        NextStep::Again(Request::Grant(lease, self.expiry_ms.div_ceil(1000)), Stage::Granting)
                     }
                     (_, Some(since)) => {
                         let probe = Put { key: part(name, "probe"), ..put };
                         let holder = Lease(known.cast_signed());
-                        Asked::Again(
+                        NextStep::Again(
                             unless_changed(since, Step::PutWith(probe, holder)),
                             Stage::Probing(holder),
                         )
@@ -94,10 +94,10 @@ impl Asking for Locks {
                 return Err(InvalidResponse(format!("the key `{name}`, which has outlived its lease {id}")));
             }
             (_, Stage::Granting) => {
-                Asked::Again(unless_changed(Revision(0), Step::PutWith(put, lease)), Stage::Changing)
+                NextStep::Again(unless_changed(Revision(0), Step::PutWith(put, lease)), Stage::Changing)
             }
             (_, Stage::Changing) if !has_lease => {
-                Asked::Over(Outcome::Fail("the lease ended before it was used".to_owned()))
+                NextStep::Over(Outcome::Fail("the lease ended before it was used".to_owned()))
             }
             (_, Stage::Changing) => {
                 // Use the store's revision as the fencing token, because revisions only increase.
@@ -107,7 +107,7 @@ impl Asking for Locks {
                 if reply.txn()?.succeeded {
                     over(done)
                 } else {
-                    Asked::Over(Outcome::Fail(OVERTAKEN.to_owned()))
+                    NextStep::Over(Outcome::Fail(OVERTAKEN.to_owned()))
                 }
             }
         })

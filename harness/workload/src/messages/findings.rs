@@ -212,7 +212,7 @@ impl Findings {
 pub(crate) fn named<O: Operation>(attempt: &Attempt<O, O::Ret>) -> String {
     let node = attempt.node.map_or_default(|node| format!(" at {}", history::printable(&node.name())));
     let index = attempt.completed.unwrap_or(attempt.invoked).index;
-    format!("process {}'s {}{node} (index {index})", attempt.process.0, attempt.op.ask().f)
+    format!("process {}'s {}{node} (index {index})", attempt.process.0, attempt.op.invocation().f)
 }
 
 /// Whether the first op was acknowledged before the second one began.

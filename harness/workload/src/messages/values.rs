@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use history::{Answered, Unreadable, printable};
+use history::{Completion, Unreadable, printable};
 use serde_json::{Map, Value, json};
 
 /// A message's identity, which is a number or a string. Brokers return bytes, so `"7"` and `7` are the same
@@ -110,9 +110,13 @@ pub(crate) struct Details {
 
 impl Details {
     /// Parses the `result` field of a response to `f`. Rejects fields that aren't named in `allowed`.
-    pub(crate) fn read(f: &str, answered: &Answered, allowed: &'static str) -> Result<Details, Unreadable> {
+    pub(crate) fn read(
+        f: &str,
+        completion: &Completion,
+        allowed: &'static str,
+    ) -> Result<Details, Unreadable> {
         let mut details = Details::default();
-        let fields = match &answered.result {
+        let fields = match &completion.result {
             None | Some(Value::Null) => return Ok(details),
             Some(Value::Object(fields)) => fields,
             Some(other) => return Err(bad("result", f, allowed, other)),
@@ -135,7 +139,7 @@ impl Details {
         Ok(details)
     }
 
-    pub(crate) fn with_value(self, value: Value) -> Answered {
+    pub(crate) fn with_value(self, value: Value) -> Completion {
         let fields = [
             ("offset", self.offset.map(Offset::to_json)),
             ("redelivered", self.redelivered.map(Value::Bool)),
@@ -143,7 +147,7 @@ impl Details {
         ];
         let fields: Map<String, Value> =
             fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
-        Answered { value, result: (!fields.is_empty()).then_some(Value::Object(fields)) }
+        Completion { value, result: (!fields.is_empty()).then_some(Value::Object(fields)) }
     }
 }
 
@@ -157,9 +161,9 @@ pub(crate) fn message_of(f: &str, value: &Value) -> Result<Message, Unreadable> 
 }
 
 /// Rejects a completion that names a different message from its invocation.
-pub(crate) fn check_repeated(f: &str, message: &Message, answered: &Answered) -> Result<(), Unreadable> {
-    if answered.value.is_null() || Message::read(&answered.value).as_ref() == Some(message) {
+pub(crate) fn check_repeated(f: &str, message: &Message, completion: &Completion) -> Result<(), Unreadable> {
+    if completion.value.is_null() || Message::read(&completion.value).as_ref() == Some(message) {
         return Ok(());
     }
-    Err(bad("value", f, "the same as in its invocation, or null", &answered.value))
+    Err(bad("value", f, "the same as in its invocation, or null", &completion.value))
 }

@@ -2,7 +2,7 @@
 
 use std::slice;
 
-use history::{Answered, Asked, Operation, Outcome, Unreadable};
+use history::{Completion, Invocation, Operation, Outcome, Unreadable};
 use serde_json::{Value, json};
 
 use crate::messages::{Details, Message, Offset, bad, check_repeated, message_of};
@@ -110,17 +110,17 @@ impl Operation for Op {
     const HAS_DETAILS: bool = true;
     const TIMES_MAY_DECREASE: bool = true;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let value = match self {
             Op::Enqueue(message) => message.to_json(),
             Op::Ack(batch) | Op::Nack(batch) => batch.to_json(),
             Op::Dequeue(Wanted::AtMost(count)) => json!({ "max": count }),
             Op::Dequeue(_) | Op::Close | Op::Drain => Value::Null,
         };
-        Asked { f: self.name().to_owned(), value }
+        Invocation { f: self.name().to_owned(), value }
     }
 
-    fn read_ask(Asked { f, value }: &Asked) -> Result<Op, Unreadable> {
+    fn read_invocation(Invocation { f, value }: &Invocation) -> Result<Op, Unreadable> {
         match (f.as_str(), value) {
             ("enqueue", _) => message_of(f, value).map(Op::Enqueue),
             ("ack" | "nack", Value::Null) => Err(bad("value", f, "a message, or a list of them", value)),
@@ -145,33 +145,33 @@ impl Operation for Op {
         }
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
+    fn completion(&self, ret: &Ret) -> Completion {
         let none = Details::default();
         match ret {
-            Ret::Enqueued(offset) => Details { offset: *offset, ..none }.with_value(self.ask().value),
+            Ret::Enqueued(offset) => Details { offset: *offset, ..none }.with_value(self.invocation().value),
             Ret::Empty => none.with_value(Value::Null),
             Ret::Delivered { batch, offset, redelivered } => {
                 Details { offset: *offset, redelivered: *redelivered, ..none }.with_value(batch.to_json())
             }
             Ret::Acked { confirmed } => {
-                Details { confirmed: Some(*confirmed), ..none }.with_value(self.ask().value)
+                Details { confirmed: Some(*confirmed), ..none }.with_value(self.invocation().value)
             }
-            Ret::Done => none.with_value(self.ask().value),
+            Ret::Done => none.with_value(self.invocation().value),
         }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
-        let (f, value) = (self.name(), &answered.value);
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
+        let (f, value) = (self.name(), &completion.value);
         match self {
             Op::Enqueue(message) => {
-                check_repeated(f, message, answered)?;
-                Ok(Ret::Enqueued(Details::read(f, answered, "an object with `offset`")?.offset))
+                check_repeated(f, message, completion)?;
+                Ok(Ret::Enqueued(Details::read(f, completion, "an object with `offset`")?.offset))
             }
             Op::Ack(batch) | Op::Nack(batch) => {
                 if !value.is_null() && Batch::read(value) != *batch {
                     return Err(bad("value", f, "the same as in its invocation, or null", value));
                 }
-                let Details { confirmed, .. } = Details::read(f, answered, "an object with `confirmed`")?;
+                let Details { confirmed, .. } = Details::read(f, completion, "an object with `confirmed`")?;
                 Ok(Ret::Acked { confirmed: confirmed.unwrap_or(false) })
             }
             Op::Dequeue(Wanted::Announced(message)) if Message::read(value).as_ref() != Some(message) => {
@@ -182,7 +182,7 @@ impl Operation for Op {
                     Value::Array(_) => "an object with `redelivered`",
                     _ => "an object with `offset` and `redelivered`",
                 };
-                let Details { offset, redelivered, .. } = Details::read(f, answered, allowed)?;
+                let Details { offset, redelivered, .. } = Details::read(f, completion, allowed)?;
                 let is_empty = value.is_null() || value.as_array().is_some_and(Vec::is_empty);
                 Ok(if is_empty {
                     Ret::Empty
@@ -190,10 +190,10 @@ impl Operation for Op {
                     Ret::Delivered { batch: Batch::read(value), offset, redelivered }
                 })
             }
-            Op::Close => Details::read(f, answered, "absent").map(|_| Ret::Done),
+            Op::Close => Details::read(f, completion, "absent").map(|_| Ret::Done),
             Op::Drain if !value.is_array() => Err(bad("value", f, "a list of messages", value)),
             Op::Drain => {
-                Details::read(f, answered, "absent")?;
+                Details::read(f, completion, "absent")?;
                 Ok(Ret::Delivered { batch: Batch::read(value), offset: None, redelivered: None })
             }
         }

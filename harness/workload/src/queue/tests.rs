@@ -401,7 +401,10 @@ fn details_are_read_in_both_forms_or_rejected() {
     let flat = read(r#""offset":[5,1],"redelivered":true"#).unwrap();
     assert_eq!(flat, read(r#""result":{"offset":"5-1","redelivered":true}"#).unwrap());
     let (op, ret) = (&flat[0].op, flat[0].ret().unwrap());
-    assert_eq!(history::Operation::read_answer(op, &history::Operation::answer(op, ret)).as_ref(), Ok(ret));
+    assert_eq!(
+        history::Operation::read_completion(op, &history::Operation::completion(op, ret)).as_ref(),
+        Ok(ret)
+    );
     for wrong in [
         r#""offset":1.5"#,
         r#""redelivered":1"#,

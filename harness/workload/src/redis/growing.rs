@@ -7,7 +7,7 @@ use checker::unique_ids::{Generate, Id};
 use checker::{counter, set};
 use history::Key;
 
-use super::answer::is_unsupported;
+use super::response::is_unsupported;
 use super::{Command, Commands, Dialect, InvalidResponse, Reply};
 use crate::store::object;
 use crate::{Counters, Sets, UniqueIds};

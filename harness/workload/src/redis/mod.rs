@@ -19,11 +19,11 @@
 //!
 //! `cache-server` speaks the same protocol. [`Dialect`] lists the differences.
 
-mod answer;
 mod banks;
 mod growing;
 mod list_append;
 mod registers;
+mod response;
 mod string_banks;
 
 use std::fmt::Display;
@@ -37,7 +37,7 @@ pub use crate::queue::pops::pop_queue;
 use crate::registry::{Entry, Via};
 use crate::store::InvalidResponse;
 
-pub use answer::{Answer, DEFINITE, LONGEST, NotAnAnswer, REDIRECTIONS, is_definite, moved};
+pub use response::{DEFINITE, LONGEST, REDIRECTIONS, RedisResponse, RespError, is_definite, moved};
 
 /// The command set that a server supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

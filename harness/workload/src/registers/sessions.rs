@@ -277,7 +277,7 @@ impl<'a> Versions<'a> {
 
 /// The value that an op has read or written.
 fn shown(step: &Step) -> String {
-    step.ret().map_or_else(|| step.op.ask().value, |ret| step.op.answer(ret).value).to_string()
+    step.ret().map_or_else(|| step.op.invocation().value, |ret| step.op.completion(ret).value).to_string()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use checker::Checker;
-use history::{Asked, Operation, Unreadable};
+use history::{Invocation, Operation, Unreadable};
 
 use super::choice::Choice;
 use super::flag::Flag;
@@ -188,7 +188,7 @@ impl<W: Workload> Definition<W> {
 
     pub(crate) fn for_stores(mut self) -> Self
     where
-        W: store::Asking,
+        W: store::StoreOps,
     {
         self.entry.forms.push(Via::Store);
         self.translations = self.translations.with_store();
@@ -228,13 +228,13 @@ impl<W: Workload> Definition<W> {
 
 /// Gets the op names from the error for an unknown op, which lists them.
 fn names_of_ops<O: Operation>() -> &'static str {
-    match O::read_ask(&Asked { f: String::new(), value: ().into() }) {
+    match O::read_invocation(&Invocation { f: String::new(), value: ().into() }) {
         Err(Unreadable::UnknownF { known, .. }) => known,
         _ => "",
     }
 }
 
 fn has_op<O: Operation>(f: &str) -> bool {
-    let asked = Asked { f: f.to_owned(), value: ().into() };
-    !matches!(O::read_ask(&asked), Err(Unreadable::UnknownF { .. }))
+    let invocation = Invocation { f: f.to_owned(), value: ().into() };
+    !matches!(O::read_invocation(&invocation), Err(Unreadable::UnknownF { .. }))
 }

@@ -8,7 +8,7 @@ use history::{Key, Outcome};
 use crate::generator::Workload;
 use crate::redis::Commands;
 use crate::sql::Table;
-use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
+use crate::store::{InvalidResponse, NextStep, Reply, Request, StoreOps};
 
 type Begin<W> = fn(&W, &<W as Workload>::Op, Option<&Key>) -> (Request, Box<dyn Exchange<W>>);
 type RedisCommands<W> = dyn Commands<Op = <W as Workload>::Op, Ret = <W as Workload>::Ret>;
@@ -28,7 +28,7 @@ impl<W: Workload> Translations<W> {
     #[must_use]
     pub fn with_store(mut self) -> Self
     where
-        W: Asking,
+        W: StoreOps,
     {
         self.store = Some(|workload, op, key| {
             let (request, open) = workload.begin(op, key);
@@ -96,9 +96,9 @@ pub trait Exchange<W: Workload>: Send {
 }
 
 /// The workload's state for an op while a call is in flight.
-struct InFlight<W: Asking>(Option<W::Open>);
+struct InFlight<W: StoreOps>(Option<W::Open>);
 
-impl<W: Asking> Exchange<W> for InFlight<W> {
+impl<W: StoreOps> Exchange<W> for InFlight<W> {
     fn advance(
         &mut self,
         workload: &W,
@@ -108,8 +108,8 @@ impl<W: Asking> Exchange<W> for InFlight<W> {
     ) -> Result<ControlFlow<Outcome<W::Ret>, Request>, InvalidResponse> {
         let open = self.0.take().expect("a reply follows a request");
         Ok(match workload.advance(op, key, open, reply)? {
-            Asked::Over(outcome) => ControlFlow::Break(outcome),
-            Asked::Again(request, open) => {
+            NextStep::Over(outcome) => ControlFlow::Break(outcome),
+            NextStep::Again(request, open) => {
                 self.0 = Some(open);
                 ControlFlow::Continue(request)
             }

@@ -14,7 +14,9 @@ use checker::bank::{Op, Ret};
 use history::{Key, Outcome};
 
 use super::request::{object, part, parts, text, unchanged};
-use super::{Asked, Asking, InvalidResponse, KeyValue, OVERTAKEN, Put, Reply, Request, Revision, Step, Txn};
+use super::{
+    InvalidResponse, KeyValue, NextStep, OVERTAKEN, Put, Reply, Request, Revision, Step, StoreOps, Txn,
+};
 use crate::Banks;
 
 /// The store call that a bank op is waiting for.
@@ -34,7 +36,7 @@ struct Account {
     modified: Revision,
 }
 
-impl Asking for Banks {
+impl StoreOps for Banks {
     type Open = Open;
 
     fn begin(&self, _: &Op, key: Option<&Key>) -> (Request, Open) {
@@ -47,18 +49,18 @@ impl Asking for Banks {
         key: Option<&Key>,
         open: Open,
         reply: Reply,
-    ) -> Result<Asked<Self>, InvalidResponse> {
+    ) -> Result<NextStep<Self>, InvalidResponse> {
         if open == Open::Moving {
             let moved = reply.txn()?.succeeded;
             let overtaken = || Outcome::Fail(OVERTAKEN.to_owned());
-            return Ok(Asked::Over(if moved { Outcome::Ok(Ret::Moved(true)) } else { overtaken() }));
+            return Ok(NextStep::Over(if moved { Outcome::Ok(Ret::Moved(true)) } else { overtaken() }));
         }
         let bank = object(key);
         let accounts = accounts(self, bank, &reply.range()?)?;
         Ok(match *op {
             Op::Read => {
                 let balances = accounts.iter().map(|account| account.balance).collect();
-                Asked::Over(Outcome::Ok(Ret::Balances(balances)))
+                NextStep::Over(Outcome::Ok(Ret::Balances(balances)))
             }
             Op::Transfer { from, to, amount } => transfer(self, bank, &accounts, (from, to), amount.into()),
         })
@@ -86,14 +88,14 @@ fn transfer(
     accounts: &[Account],
     (from, to): (u16, u16),
     amount: i64,
-) -> Asked<Banks> {
+) -> NextStep<Banks> {
     let seen = |number: u16| accounts.get(usize::from(number)).copied();
     let (Some(giver), Some(taker)) = (seen(from), seen(to)) else {
-        return Asked::Over(Outcome::Ok(Ret::Moved(false)));
+        return NextStep::Over(Outcome::Ok(Ret::Moved(false)));
     };
     let enough = banks.bank.overdraft || giver.balance >= amount;
     if !enough || from == to {
-        return Asked::Over(Outcome::Ok(Ret::Moved(enough)));
+        return NextStep::Over(Outcome::Ok(Ret::Moved(enough)));
     }
     let (giver_key, taker_key) = (part(bank, from), part(bank, to));
     let txn = Txn {
@@ -106,5 +108,5 @@ fn transfer(
             Step::Put(Put { key: taker_key, value: text(taker.balance + amount) }),
         ],
     };
-    Asked::Again(Request::Txn(txn), Open::Moving)
+    NextStep::Again(Request::Txn(txn), Open::Moving)
 }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use history::{Key, Outcome};
 
 use super::request::{object, part, parts};
-use super::{Asked, Asking, InvalidResponse, Put, Reply, Request};
+use super::{InvalidResponse, NextStep, Put, Reply, Request, StoreOps};
 use crate::generator::Workload;
 
 /// A workload on grow-only objects.
@@ -32,7 +32,7 @@ pub(crate) trait Growing: Workload + Clone {
     fn found(numbers: Vec<(Self::Number, i64)>) -> Self::Ret;
 }
 
-impl<W: Growing> Asking for W {
+impl<W: Growing> StoreOps for W {
     type Open = ();
 
     fn begin(&self, op: &Self::Op, key: Option<&Key>) -> (Request, ()) {
@@ -49,13 +49,13 @@ impl<W: Growing> Asking for W {
         key: Option<&Key>,
         (): (),
         reply: Reply,
-    ) -> Result<Asked<Self>, InvalidResponse> {
+    ) -> Result<NextStep<Self>, InvalidResponse> {
         if W::added(op).is_some() {
             reply.put()?;
-            return Ok(Asked::Over(Outcome::Ok(W::acknowledged())));
+            return Ok(NextStep::Over(Outcome::Ok(W::acknowledged())));
         }
         let found = reply.range()?;
         let numbers = found.iter().map(|kv| Ok((kv.part(object(key))?, kv.version)));
-        Ok(Asked::Over(Outcome::Ok(W::found(numbers.collect::<Result<_, _>>()?))))
+        Ok(NextStep::Over(Outcome::Ok(W::found(numbers.collect::<Result<_, _>>()?))))
     }
 }

@@ -18,7 +18,7 @@ use history::{Key, MicroOp, Outcome, Seen, Txn, TxnRead};
 use super::reply::only;
 use super::request::{look, unchanged, whole};
 use super::{
-    Answer, Asked, Asking, InvalidResponse, KeyValue, OVERTAKEN, Put, Reply, Request, Revision, Step,
+    Answer, InvalidResponse, KeyValue, NextStep, OVERTAKEN, Put, Reply, Request, Revision, Step, StoreOps,
 };
 use crate::ListAppend;
 
@@ -36,7 +36,7 @@ pub enum Open {
     Appending(Lists),
 }
 
-impl Asking for ListAppend {
+impl StoreOps for ListAppend {
     type Open = Open;
 
     fn begin(&self, op: &Txn, _: Option<&Key>) -> (Request, Open) {
@@ -52,16 +52,16 @@ impl Asking for ListAppend {
         _: Option<&Key>,
         open: Open,
         reply: Reply,
-    ) -> Result<Asked<Self>, InvalidResponse> {
+    ) -> Result<NextStep<Self>, InvalidResponse> {
         let txn = reply.txn()?;
         let mut lists = match open {
             Open::Reading => lists(&only_read(op), txn.answers)?.0,
             Open::Looking => {
                 let (lists, revisions) = lists(&appended(op), txn.answers)?;
-                return Ok(Asked::Again(append(op, &lists, &revisions), Open::Appending(lists)));
+                return Ok(NextStep::Again(append(op, &lists, &revisions), Open::Appending(lists)));
             }
             Open::Appending(_) if !txn.succeeded => {
-                return Ok(Asked::Over(Outcome::Fail(OVERTAKEN.to_owned())));
+                return Ok(NextStep::Over(Outcome::Fail(OVERTAKEN.to_owned())));
             }
             Open::Appending(mut seen) => {
                 let read = answers_after_puts(seen.len(), txn.answers)?;
@@ -69,7 +69,7 @@ impl Asking for ListAppend {
                 seen
             }
         };
-        Ok(Asked::Over(Outcome::Ok(execute(op, &mut lists))))
+        Ok(NextStep::Over(Outcome::Ok(execute(op, &mut lists))))
     }
 }
 

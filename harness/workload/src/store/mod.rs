@@ -54,11 +54,11 @@ pub use request::{Condition, Expected, Keys, Lease, Put, Request, Revision, Step
 use crate::generator::Workload;
 
 /// A workload whose ops can be executed against a store. A driver
-/// 1. makes the call that [`begin`](Asking::begin) returns;
-/// 2. passes the reply to [`advance`](Asking::advance), and makes the next call if there is one;
+/// 1. makes the call that [`begin`](StoreOps::begin) returns;
+/// 2. passes the reply to [`advance`](StoreOps::advance), and makes the next call if there is one;
 /// 3. if no reply arrives, records a failure if the call definitely had no effect, and otherwise gets the
 ///    outcome from [`unanswered`].
-pub trait Asking: Workload + Clone {
+pub trait StoreOps: Workload + Clone {
     /// The state of an op while one of its calls is in flight.
     type Open: Clone + Debug + Send;
 
@@ -72,12 +72,12 @@ pub trait Asking: Workload + Clone {
         key: Option<&Key>,
         open: Self::Open,
         reply: Reply,
-    ) -> Result<Asked<Self>, InvalidResponse>;
+    ) -> Result<NextStep<Self>, InvalidResponse>;
 }
 
 /// The next step of an op after a reply.
 #[derive(Clone, Debug)]
-pub enum Asked<W: Asking> {
+pub enum NextStep<W: StoreOps> {
     /// The op has ended, with this outcome.
     Over(Outcome<W::Ret>),
     /// The op needs another call to the same node.

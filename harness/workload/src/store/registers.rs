@@ -9,11 +9,11 @@ use history::{Key, Outcome};
 use super::reply::only;
 use super::request::{object, text, whole};
 use super::{
-    Asked, Asking, Condition, Expected, InvalidResponse, KeyValue, Keys, Put, Reply, Request, Step, Txn,
+    Condition, Expected, InvalidResponse, KeyValue, Keys, NextStep, Put, Reply, Request, Step, StoreOps, Txn,
 };
 use crate::Registers;
 
-impl Asking for Registers {
+impl StoreOps for Registers {
     type Open = ();
 
     fn begin(&self, op: &Op, key: Option<&Key>) -> (Request, ()) {
@@ -35,7 +35,7 @@ impl Asking for Registers {
         key: Option<&Key>,
         (): (),
         reply: Reply,
-    ) -> Result<Asked<Self>, InvalidResponse> {
+    ) -> Result<NextStep<Self>, InvalidResponse> {
         let ret = match op {
             Op::Read => {
                 let found = only(reply.range()?, object(key))?;
@@ -47,6 +47,6 @@ impl Asking for Registers {
             }
             Op::Cas { .. } => Ret::Swapped(reply.txn()?.succeeded),
         };
-        Ok(Asked::Over(Outcome::Ok(ret)))
+        Ok(NextStep::Over(Outcome::Ok(ret)))
     }
 }

@@ -8,10 +8,10 @@ use checker::unique_ids::{Generate, Id};
 use history::{Key, Outcome};
 
 use super::request::{object, whole};
-use super::{Asked, Asking, InvalidResponse, Put, Reply, Request, Revision};
+use super::{InvalidResponse, NextStep, Put, Reply, Request, Revision, StoreOps};
 use crate::UniqueIds;
 
-impl Asking for UniqueIds {
+impl StoreOps for UniqueIds {
     type Open = ();
 
     fn begin(&self, _: &Generate, key: Option<&Key>) -> (Request, ()) {
@@ -24,10 +24,10 @@ impl Asking for UniqueIds {
         _: Option<&Key>,
         (): (),
         reply: Reply,
-    ) -> Result<Asked<Self>, InvalidResponse> {
+    ) -> Result<NextStep<Self>, InvalidResponse> {
         let Revision(revision) = reply.put()?;
         match u64::try_from(revision) {
-            Ok(id @ 1..) => Ok(Asked::Over(Outcome::Ok(Id(id)))),
+            Ok(id @ 1..) => Ok(NextStep::Over(Outcome::Ok(Id(id)))),
             _ => Err(InvalidResponse(format!("a change at revision {revision}; the first revision is 1"))),
         }
     }

@@ -3,7 +3,7 @@
 //! In our format, an op applies to its key. A Jepsen op has no key of its own: it is a list of steps, and the
 //! keys appear in the steps.
 
-use history::{Answered, Asked, Key, Operation, SEEK_TO_BEGINNING, Unreadable};
+use history::{Completion, Invocation, Key, Operation, SEEK_TO_BEGINNING, Unreadable};
 use serde_json::{Map, Value, json};
 
 use crate::messages::{Details, Message, Offset, bad, check_repeated, message_of};
@@ -74,7 +74,7 @@ impl Operation for Op {
     const HAS_DETAILS: bool = true;
     const TIMES_MAY_DECREASE: bool = true;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let value = match self {
             Op::Send(message) => message.to_json(),
             Op::Poll | Op::Other(_) => Value::Null,
@@ -82,10 +82,10 @@ impl Operation for Op {
             Op::Steps(steps) => steps.iter().map(|step| step.to_json(None)).collect(),
             Op::Select { keys, .. } => keys.iter().map(Key::as_str).collect(),
         };
-        Asked { f: self.name().to_owned(), value }
+        Invocation { f: self.name().to_owned(), value }
     }
 
-    fn read_ask(Asked { f, value }: &Asked) -> Result<Op, Unreadable> {
+    fn read_invocation(Invocation { f, value }: &Invocation) -> Result<Op, Unreadable> {
         let wrong = |expected| bad("value", f, expected, value);
         match (f.as_str(), value) {
             ("txn", _) => Err(Unreadable::UnknownF {
@@ -129,29 +129,29 @@ impl Operation for Op {
         (name == SEEK_TO_BEGINNING).then(modified)
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
+    fn completion(&self, ret: &Ret) -> Completion {
         let none = Details::default();
         match (self, ret) {
-            (_, Ret::Sent(offset)) => Details { offset: *offset, ..none }.with_value(self.ask().value),
+            (_, Ret::Sent(offset)) => Details { offset: *offset, ..none }.with_value(self.invocation().value),
             (_, Ret::Polled(records)) => none.with_value(records_to_json(records)),
             (Op::Steps(steps), Ret::Steps(rets)) => {
                 none.with_value(steps.iter().zip(rets).map(|(step, ret)| step.to_json(Some(ret))).collect())
             }
-            _ => none.with_value(self.ask().value),
+            _ => none.with_value(self.invocation().value),
         }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
-        let (f, value) = (self.name(), &answered.value);
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
+        let (f, value) = (self.name(), &completion.value);
         let allowed = if matches!(self, Op::Send(_)) { "an object with `offset`" } else { "absent" };
-        let Details { offset, .. } = Details::read(f, answered, allowed)?;
+        let Details { offset, .. } = Details::read(f, completion, allowed)?;
         match self {
-            Op::Send(message) => check_repeated(f, message, answered).map(|()| Ret::Sent(offset)),
+            Op::Send(message) => check_repeated(f, message, completion).map(|()| Ret::Sent(offset)),
             Op::Poll => read_records(value).map(Ret::Polled).ok_or_else(|| bad("value", f, RECORDS, value)),
             Op::Steps(steps) => {
                 let answers = value.as_array().filter(|answers| answers.len() == steps.len());
                 let read = |answers: &Vec<Value>| {
-                    steps.iter().zip(answers).map(|(step, answer)| step.read_answer(answer)).collect()
+                    steps.iter().zip(answers).map(|(step, answer)| step.read_completion(answer)).collect()
                 };
                 answers.and_then(read).map(Ret::Steps).ok_or_else(|| bad("value", f, STEPS, value))
             }
@@ -160,8 +160,8 @@ impl Operation for Op {
     }
 
     /// Returns true for a poll result that contains a null record but is otherwise well formed.
-    fn is_impossible(&self, answered: &Answered) -> bool {
-        let mut value = answered.value.clone();
+    fn is_impossible(&self, completion: &Completion) -> bool {
+        let mut value = completion.value.clone();
         let lists: Vec<&mut Value> = match (self, &mut value) {
             (Op::Poll, records) => vec![records],
             (Op::Steps(_), Value::Array(steps)) => {
@@ -173,8 +173,8 @@ impl Operation for Op {
         for records in lists.into_iter().filter_map(Value::as_array_mut) {
             records.retain(|record| !record.is_null());
         }
-        value != answered.value
-            && self.read_answer(&Answered { value, result: answered.result.clone() }).is_ok()
+        value != completion.value
+            && self.read_completion(&Completion { value, result: completion.result.clone() }).is_ok()
     }
 
     fn is_write(&self) -> bool {
@@ -206,7 +206,7 @@ impl Step {
         }
     }
 
-    fn read_answer(&self, answer: &Value) -> Option<Ret> {
+    fn read_completion(&self, answer: &Value) -> Option<Ret> {
         match (self, answer.as_array()?.as_slice()) {
             (Step::Send(key, message), [name, sent_to, sent])
                 if name == "send" && key_of(sent_to)? == *key =>

@@ -8,7 +8,8 @@ use history::{Key, Outcome};
 use super::{KEYS, Watches};
 use crate::store::request::{object, part, parts, text};
 use crate::store::{
-    Answer, Asked, Asking, InvalidResponse, KeyValue, Keys, Put, Reply, Request, Revision, Step, Txn, Watch,
+    Answer, InvalidResponse, KeyValue, Keys, NextStep, Put, Reply, Request, Revision, Step, StoreOps, Txn,
+    Watch,
 };
 
 /// The kind of key range that a watch uses. Each range covers exactly one group.
@@ -59,7 +60,7 @@ fn number(Revision(revision): Revision) -> Result<u64, InvalidResponse> {
     revision.try_into().map_err(|_| InvalidResponse(format!("revision {revision}")))
 }
 
-impl Asking for Watches {
+impl StoreOps for Watches {
     type Open = ();
 
     fn begin(&self, op: &Op, key: Option<&Key>) -> (Request, ()) {
@@ -83,7 +84,7 @@ impl Asking for Watches {
         key: Option<&Key>,
         (): (),
         reply: Reply,
-    ) -> Result<Asked<Self>, InvalidResponse> {
+    ) -> Result<NextStep<Self>, InvalidResponse> {
         let event = |kv: &KeyValue| {
             let part = kv.part(object(key)).map_err(|_| {
                 InvalidResponse(format!("an event for `{}`, which is not watched", kv.key.escape_ascii()))
@@ -104,6 +105,6 @@ impl Asking for Watches {
             (Op::Compact(_), Answer::Done | Answer::Compacted) => Ret::Done,
             (_, other) => return Err(InvalidResponse(format!("an unexpected response: {other:?}"))),
         };
-        Ok(Asked::Over(Outcome::Ok(ret)))
+        Ok(NextStep::Over(Outcome::Ok(ret)))
     }
 }

@@ -17,7 +17,7 @@ pub(crate) struct Run<Op, Ret> {
 }
 
 /// A callback that decides an op's outcome when the op is invoked.
-pub(crate) type Answer<'a, Op, Ret> = dyn FnMut(Option<&Key>, &Op, &mut ChaCha8Rng) -> Outcome<Ret> + 'a;
+pub(crate) type Responder<'a, Op, Ret> = dyn FnMut(Option<&Key>, &Op, &mut ChaCha8Rng) -> Outcome<Ret> + 'a;
 
 /// Runs a generator through its main phase and its final reads in virtual time. An op takes effect at its
 /// invocation and ends some time later. Panics if a process that is not free gets an op.
@@ -25,7 +25,7 @@ pub(crate) fn drive<Op: Clone, Ret: Clone>(
     generator: &mut dyn Generator<Op = Op, Ret = Ret>,
     concurrency: u64,
     seed: u64,
-    answer: &mut Answer<'_, Op, Ret>,
+    answer: &mut Responder<'_, Op, Ret>,
 ) -> Run<Op, Ret> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut run = Run { lines: Vec::new(), concluded_at: 0 };

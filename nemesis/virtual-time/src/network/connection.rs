@@ -233,8 +233,8 @@ impl Network {
             // Drop the connection attempt if the client has already closed its socket.
             Segment::Open if self.end(number, 0).is_abandoned() => drop(self.connections.remove(&number)),
             Segment::Open => {
-                let answer = if self.open_server(number)? { Segment::Accept } else { Segment::Reset };
-                self.send(number, side, answer, now);
+                let result = if self.open_server(number)? { Segment::Accept } else { Segment::Reset };
+                self.send(number, side, result, now);
             }
             Segment::Accept => self.open_client(number)?,
             Segment::Bytes(bytes) => return self.write(number, side, bytes, now),

@@ -30,9 +30,9 @@ pub(super) enum Reply {
 }
 
 /// A reply, or the error that the call returns.
-pub(super) type Answer = Result<Reply, Errno>;
+pub(super) type CallResult = Result<Reply, Errno>;
 
-pub(super) const SUCCESS: Answer = Ok(Reply::Value(0));
+pub(super) const SUCCESS: CallResult = Ok(Reply::Value(0));
 
 #[derive(Clone)]
 pub(super) struct Call {

@@ -9,11 +9,11 @@ use nix::sys::sysinfo::sysinfo;
 use rand::Rng as _;
 
 use super::Tracer;
-use super::call::{Answer, Call, Reply, SUCCESS, size};
+use super::call::{Call, CallResult, Reply, SUCCESS, size};
 use super::hosts::CLUSTER_CALLS;
 use super::ids::ID_CALLS;
 
-pub(super) type Handler = fn(&mut Tracer, &Call) -> Answer;
+pub(super) type Handler = fn(&mut Tracer, &Call) -> CallResult;
 
 /// The emulated calls, most frequent first.
 pub(super) const EMULATED: &[(c_long, Handler)] = &[
@@ -116,7 +116,7 @@ const CORES: u64 = 0b1111;
 const MAX_RANDOM: usize = 1 << 20;
 
 impl Tracer {
-    pub(super) fn answer(&mut self, call: &Call) -> Answer {
+    pub(super) fn answer(&mut self, call: &Call) -> CallResult {
         self.charge(call);
         if let Some((_, handler)) =
             EMULATED.iter().chain(CLUSTER_CALLS).chain(ID_CALLS).find(|(number, _)| *number == call.number())
@@ -143,12 +143,12 @@ impl Tracer {
         Ok(bytes.len() as u64)
     }
 
-    fn getrandom(&mut self, call: &Call) -> Answer {
+    fn getrandom(&mut self, call: &Call) -> CallResult {
         let [buffer, length, ..] = call.arguments();
         self.write_random(call, buffer, length).map(Reply::Value)
     }
 
-    fn getcpu(&mut self, call: &Call) -> Answer {
+    fn getcpu(&mut self, call: &Call) -> CallResult {
         let [core, memory_node, ..] = call.arguments();
         for address in [core, memory_node].into_iter().filter(|address| *address != 0) {
             call.write(address, &0_u32.to_ne_bytes())?;
@@ -156,14 +156,14 @@ impl Tracer {
         SUCCESS
     }
 
-    fn sched_getaffinity(&mut self, call: &Call) -> Answer {
+    fn sched_getaffinity(&mut self, call: &Call) -> CallResult {
         let [_, _, mask, ..] = call.arguments();
         call.write_words(mask, &[CORES])?;
         Ok(Reply::Value(size_of_val(&CORES) as u64))
     }
 
     /// Emulates `sysinfo`. Reports an idle machine that has just booted, with the real amount of memory.
-    fn sysinfo(&mut self, call: &Call) -> Answer {
+    fn sysinfo(&mut self, call: &Call) -> CallResult {
         let memory = sysinfo()?.ram_total();
         let mut words = [0; size_of::<libc::sysinfo>() / 8];
         words[offset_of!(libc::sysinfo, totalram) / 8] = memory;

@@ -7,7 +7,7 @@ use nix::sys::ptrace;
 use nix::unistd::Pid;
 
 use super::Tracer;
-use super::call::{Answer, Call, Reply, SUCCESS, int};
+use super::call::{Call, CallResult, Reply, SUCCESS, int};
 use super::waits::Wait;
 use crate::scheduler::{ThreadId, Time};
 
@@ -95,45 +95,45 @@ impl Tracer {
         deadline.saturating_sub(self.scheduler.now())
     }
 
-    pub(super) fn clock_gettime(&mut self, call: &Call) -> Answer {
+    pub(super) fn clock_gettime(&mut self, call: &Call) -> CallResult {
         let [clock, result, ..] = call.arguments();
         write_time(call, result, self.reading(call.process, int(clock)), NANOSECOND)?;
         SUCCESS
     }
 
-    pub(super) fn gettimeofday(&mut self, call: &Call) -> Answer {
+    pub(super) fn gettimeofday(&mut self, call: &Call) -> CallResult {
         let [result, zone, ..] = call.arguments();
         write_time(call, result, self.reading(call.process, libc::CLOCK_REALTIME), MICROSECOND)?;
         call.write_words(zone, &[0])?;
         SUCCESS
     }
 
-    pub(super) fn time(&mut self, call: &Call) -> Answer {
+    pub(super) fn time(&mut self, call: &Call) -> CallResult {
         let seconds = self.reading(call.process, libc::CLOCK_REALTIME) / SECOND;
         call.write_words(call.arguments()[0], &[seconds])?;
         Ok(Reply::Value(seconds))
     }
 
-    pub(super) fn times(&mut self, call: &Call) -> Answer {
+    pub(super) fn times(&mut self, call: &Call) -> CallResult {
         call.write_words(call.arguments()[0], &[self.member(call.process).cpu_time / TICK, 0, 0, 0])?;
         Ok(Reply::Value(self.reading(call.process, libc::CLOCK_MONOTONIC) / TICK))
     }
 
     /// Emulates `getrusage`. Reports all CPU time as user time, and zero for every other field.
-    pub(super) fn getrusage(&mut self, call: &Call) -> Answer {
+    pub(super) fn getrusage(&mut self, call: &Call) -> CallResult {
         let [_, usage, ..] = call.arguments();
         call.write(usage, &[0; size_of::<libc::rusage>()])?;
         write_time(call, usage, self.member(call.process).cpu_time, MICROSECOND)?;
         SUCCESS
     }
 
-    pub(super) fn nanosleep(&mut self, call: &Call) -> Answer {
+    pub(super) fn nanosleep(&mut self, call: &Call) -> CallResult {
         let [length, remainder, ..] = call.arguments();
         let length = read_time(call, length, NANOSECOND)?.ok_or(Errno::EFAULT)?;
         self.sleep(call, self.after(length), remainder)
     }
 
-    pub(super) fn clock_nanosleep(&mut self, call: &Call) -> Answer {
+    pub(super) fn clock_nanosleep(&mut self, call: &Call) -> CallResult {
         let [clock, flags, time, remainder, ..] = call.arguments();
         let time = read_time(call, time, NANOSECOND)?.ok_or(Errno::EFAULT)?;
         if int(flags) & libc::TIMER_ABSTIME == 0 {
@@ -143,12 +143,12 @@ impl Tracer {
         }
     }
 
-    pub(super) fn sched_yield(&mut self, call: &Call) -> Answer {
+    pub(super) fn sched_yield(&mut self, call: &Call) -> CallResult {
         self.scheduler.force_sleep(call.thread, 0);
         Ok(Reply::Wait(Wait::Yield))
     }
 
-    fn sleep(&mut self, call: &Call, deadline: Time, remainder: u64) -> Answer {
+    fn sleep(&mut self, call: &Call, deadline: Time, remainder: u64) -> CallResult {
         let thread = call.thread;
         // A plain `nanosleep` suggests a Go program, because glibc uses `clock_nanosleep`.
         let may_be_go = self.hosts.is_some() && call.number() == libc::SYS_nanosleep;

@@ -15,7 +15,7 @@ use nix::sys::ptrace;
 use nix::unistd::Pid;
 
 use super::Tracer;
-use super::call::{Answer, Call, int};
+use super::call::{Call, CallResult, int};
 use super::returns::Return;
 use crate::scheduler::ThreadId;
 
@@ -36,7 +36,7 @@ const APIC_ID: u32 = 0xff << 24;
 impl Tracer {
     /// Makes `cpuid` trap, by injecting an `arch_prctl` call before the program's first traced call. Only the
     /// program itself can change this setting, and `exec` resets it.
-    pub(super) fn trap_cpuid(&mut self, call: &Call) -> Answer {
+    pub(super) fn trap_cpuid(&mut self, call: &Call) -> CallResult {
         let orig_rax = libc::SYS_arch_prctl.cast_unsigned();
         let registers = user_regs_struct { orig_rax, rdi: ARCH_SET_CPUID, rsi: 0, ..call.registers() };
         self.follow(call, registers, Return::Injected)

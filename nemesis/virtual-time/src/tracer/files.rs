@@ -10,7 +10,7 @@ use nix::sys::socket::{getsockopt, sockopt};
 use nix::sys::stat::{FileStat, fstat, makedev};
 use nix::unistd::{Whence, lseek};
 
-use super::call::{Answer, Call, Reply, int, size};
+use super::call::{Call, CallResult, Reply, int, size};
 use super::clocks::{MICROSECOND, SECOND};
 use super::polling::{FileWait, WaitKind, Watched};
 use super::{MAX_OUTPUT, Tracer};
@@ -67,7 +67,7 @@ impl Tracer {
     }
 
     /// Handles the calls that read, receive or accept from one descriptor and may block.
-    pub(super) fn read(&mut self, call: &Call) -> Answer {
+    pub(super) fn read(&mut self, call: &Call) -> CallResult {
         let [descriptor, buffer, third, fourth, ..] = call.arguments();
         let (file, status) = self.inspected.take().map_or_else(|| self.inspect(call, descriptor), Ok)?;
         match status.st_mode & libc::S_IFMT {
@@ -96,7 +96,7 @@ impl Tracer {
         self.transfer(call, file, &status, PollFlags::POLLIN, flags)
     }
 
-    pub(super) fn write_file(&mut self, call: &Call) -> Answer {
+    pub(super) fn write_file(&mut self, call: &Call) -> CallResult {
         let [descriptor, _, length, fourth, ..] = call.arguments();
         let (file, status) = self.inspect(call, descriptor)?;
         if let Some((stream, ..)) = self.outputs.iter().find(|(_, id, _)| *id == FileId::from(&status)) {
@@ -127,7 +127,7 @@ impl Tracer {
         status: &FileStat,
         events: PollFlags,
         flags: i32,
-    ) -> Answer {
+    ) -> CallResult {
         let is_socket = status.st_mode & libc::S_IFMT == libc::S_IFSOCK;
         let is_write = events == PollFlags::POLLOUT;
         let file_flags = fcntl(&file, FcntlArg::F_GETFL)?;
@@ -157,7 +157,7 @@ impl Tracer {
 
     /// Captures a write to stdout or stderr directly from the program's memory. This never blocks, and
     /// preserves the order between the two streams.
-    fn capture(&mut self, call: &Call, stream: Stream) -> Answer {
+    fn capture(&mut self, call: &Call, stream: Stream) -> CallResult {
         // Reject `sendfile` with `EINVAL`, which makes programs fall back to `write`.
         if call.number() == libc::SYS_sendfile {
             return Err(Errno::EINVAL);

@@ -5,13 +5,13 @@ use nix::errno::Errno;
 use nix::libc;
 
 use super::Tracer;
-use super::call::{Answer, Call, Reply, int};
+use super::call::{Call, CallResult, Reply, int};
 use super::clocks::{NANOSECOND, read_time};
 use super::waits::Wait;
 use crate::scheduler::{Futex, Time};
 
 impl Tracer {
-    pub(super) fn futex(&mut self, call: &Call) -> Answer {
+    pub(super) fn futex(&mut self, call: &Call) -> CallResult {
         let [address, operation, value, timeout, ..] = call.arguments();
         let operation = int(operation);
         let is_private = operation & libc::FUTEX_PRIVATE_FLAG != 0;
@@ -48,7 +48,7 @@ impl Tracer {
         }
     }
 
-    fn wait_on_futex(&mut self, call: &Call, futex: Futex, deadline: Option<Time>) -> Answer {
+    fn wait_on_futex(&mut self, call: &Call, futex: Futex, deadline: Option<Time>) -> CallResult {
         if has_changed(call)? {
             return Err(Errno::EAGAIN);
         }

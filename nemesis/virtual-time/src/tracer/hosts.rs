@@ -14,7 +14,7 @@ use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
 use super::Tracer;
-use super::call::{Answer, Call};
+use super::call::{Call, CallResult};
 use super::calls::Handler;
 use super::returns::Return;
 use super::sockets::Interface;
@@ -182,7 +182,7 @@ impl Tracer {
         }
     }
 
-    fn uname(&mut self, call: &Call) -> Answer {
+    fn uname(&mut self, call: &Call) -> CallResult {
         self.follow(call, call.registers(), Return::HostName)
     }
 

@@ -12,7 +12,7 @@ use nix::libc::{self, c_long};
 use rand::RngExt as _;
 
 use super::Tracer;
-use super::call::{Answer, Call, Reply, int};
+use super::call::{Call, CallResult, Reply, int};
 use super::calls::Handler;
 use super::returns::Return;
 use crate::scheduler::ThreadId;
@@ -73,21 +73,21 @@ impl Tracer {
         self.ids.insert(id, virtual_id);
     }
 
-    pub(super) fn getpid(&mut self, call: &Call) -> Answer {
+    pub(super) fn getpid(&mut self, call: &Call) -> CallResult {
         Ok(value_of(self.ids.to_virtual(call.process)))
     }
 
-    fn gettid(&mut self, call: &Call) -> Answer {
+    fn gettid(&mut self, call: &Call) -> CallResult {
         Ok(value_of(self.ids.to_virtual(call.thread)))
     }
 
-    pub(super) fn getppid(&mut self, call: &Call) -> Answer {
+    pub(super) fn getppid(&mut self, call: &Call) -> CallResult {
         let parent = self.member(call.process).parent.filter(|parent| self.is_traced(*parent));
         Ok(value_of(parent.map_or(PROCESS_IDS.end, |parent| self.ids.to_virtual(parent))))
     }
 
     /// Passes a call to the kernel, after replacing the virtual ID in its arguments with the real ID.
-    pub(super) fn pass_with_real_id(&mut self, call: &Call) -> Answer {
+    pub(super) fn pass_with_real_id(&mut self, call: &Call) -> CallResult {
         let mut registers = call.registers();
         let is_second =
             matches!(call.number(), libc::SYS_waitid | libc::SYS_getpriority | libc::SYS_setpriority);

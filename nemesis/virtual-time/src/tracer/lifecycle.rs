@@ -14,7 +14,7 @@ use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 
 use super::Tracer;
-use super::call::{Answer, Call, Reply, int};
+use super::call::{Call, CallResult, Reply, int};
 use super::returns::Return;
 use super::signals::has_signal;
 use super::unsupported::MissingFeature;
@@ -181,7 +181,7 @@ impl Tracer {
         self.prepare_program(process)
     }
 
-    pub(super) fn exit_thread(&mut self, call: &Call) -> Answer {
+    pub(super) fn exit_thread(&mut self, call: &Call) -> CallResult {
         // Delay the main thread's exit until it is the last thread. The kernel wouldn't report the exit
         // before then, so the tracer would hang waiting for it.
         let threads = self.threads.iter().filter(|thread| thread.process == call.process).count();
@@ -294,7 +294,7 @@ impl Tracer {
     }
 
     /// Passes `wait4` or `waitid` to the kernel once it would not block.
-    pub(super) fn await_child(&mut self, call: &Call) -> Answer {
+    pub(super) fn await_child(&mut self, call: &Call) -> CallResult {
         let [first, second, third, fourth, ..] = call.arguments().map(int);
         let (only, options) = match call.number() {
             libc::SYS_wait4 => ((first > 0).then_some(first), third),

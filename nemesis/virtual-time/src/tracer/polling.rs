@@ -9,7 +9,7 @@ use nix::errno::Errno;
 use nix::libc;
 use nix::poll::PollFlags;
 
-use super::call::{Answer, Call, Reply, SUCCESS, int, size};
+use super::call::{Call, CallResult, Reply, SUCCESS, int, size};
 use super::clocks::{MICROSECOND, MILLISECOND, NANOSECOND, read_time, write_time};
 use super::files::FileId;
 use super::signals::has_signal;
@@ -135,7 +135,7 @@ fn set_size(call: &Call) -> usize {
 }
 
 impl Tracer {
-    pub(super) fn epoll_wait(&mut self, call: &Call) -> Answer {
+    pub(super) fn epoll_wait(&mut self, call: &Call) -> CallResult {
         let [descriptor, _, _, timeout, ..] = call.arguments();
         let timeout = match call.number() {
             libc::SYS_epoll_pwait2 => read_time(call, timeout, NANOSECOND)?,
@@ -145,7 +145,7 @@ impl Tracer {
         self.wait_for_files(call, FileWait::new(WaitKind::Epoll, vec![watched]), timeout)
     }
 
-    pub(super) fn poll(&mut self, call: &Call) -> Answer {
+    pub(super) fn poll(&mut self, call: &Call) -> CallResult {
         let [address, count, timeout, ..] = call.arguments();
         let timeout = match call.number() {
             libc::SYS_ppoll => read_time(call, timeout, NANOSECOND)?,
@@ -176,7 +176,7 @@ impl Tracer {
         self.wait_for_files(call, FileWait::new(WaitKind::Poll { entries, positions }, files), timeout)
     }
 
-    pub(super) fn select(&mut self, call: &Call) -> Answer {
+    pub(super) fn select(&mut self, call: &Call) -> CallResult {
         let [count, readable, writable, urgent, timeout, _] = call.arguments();
         let timeout = read_time(call, timeout, select_unit(call))?;
         let (mut files, mut members) = (Vec::new(), Vec::new());
@@ -203,7 +203,7 @@ impl Tracer {
         call: &Call,
         mut wait: FileWait,
         timeout: Option<Time>,
-    ) -> Answer {
+    ) -> CallResult {
         if !self.signal_files.is_empty()
             && matches!(wait.kind, WaitKind::Poll { .. } | WaitKind::Select { .. })
         {
@@ -266,7 +266,7 @@ impl Tracer {
         wait: FileWait,
         wakeup: Wakeup,
         is_signalled: bool,
-    ) -> Answer {
+    ) -> CallResult {
         let events = events(&wait.files)?;
         if any_ready(&events) || wakeup == Wakeup::TimedOut {
             return self.report(call, wait, &events);
@@ -290,7 +290,7 @@ impl Tracer {
 
     /// Completes a waiting call, given the events of each watched file. If there are no events, the call has
     /// timed out.
-    fn report(&mut self, call: &Call, mut wait: FileWait, events: &[PollFlags]) -> Answer {
+    fn report(&mut self, call: &Call, mut wait: FileWait, events: &[PollFlags]) -> CallResult {
         if events.iter().any(|events| events.contains(PollFlags::POLLIN)) {
             self.scheduler.got_input(call.thread);
         }

@@ -10,7 +10,7 @@ use nix::sys::ptrace;
 use nix::unistd::Pid;
 
 use super::Tracer;
-use super::call::{Answer, Call, Reply, int};
+use super::call::{Call, CallResult, Reply, int};
 use super::signal_files::RECORD_SIZE;
 use crate::network::SocketId;
 use crate::scheduler::{ThreadId, Time};
@@ -57,7 +57,7 @@ pub(super) enum Return {
 impl Tracer {
     /// Lets the kernel execute a call with these registers. When it returns, `on_return` restores the
     /// original arguments and does the work in `then`.
-    pub(super) fn follow(&mut self, call: &Call, registers: user_regs_struct, then: Return) -> Answer {
+    pub(super) fn follow(&mut self, call: &Call, registers: user_regs_struct, then: Return) -> CallResult {
         if registers != call.registers() {
             ptrace::setregs(Pid::from_raw(call.thread), registers)?;
         }

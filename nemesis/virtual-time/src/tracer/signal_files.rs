@@ -13,7 +13,7 @@ use nix::libc::{self, signalfd_siginfo, user_regs_struct};
 use nix::sys::socket::{self, MsgFlags, UnixAddr};
 
 use super::Tracer;
-use super::call::{Answer, Call, Reply, int, size};
+use super::call::{Call, CallResult, Reply, int, size};
 use super::files::FileId;
 use super::returns::Return;
 use super::signals::pending_signals;
@@ -33,7 +33,7 @@ pub(super) struct SignalFile {
 }
 
 impl Tracer {
-    pub(super) fn signalfd(&mut self, call: &Call) -> Answer {
+    pub(super) fn signalfd(&mut self, call: &Call) -> CallResult {
         let [descriptor, set, _, flags, ..] = call.arguments();
         let [signals] = call.read_words(set)?;
         if int(descriptor) == -1 {
@@ -122,7 +122,7 @@ impl Tracer {
 
     /// Emulates a read of a `signalfd` by turning it into `rt_sigtimedwait`, which dequeues one pending
     /// signal.
-    pub(super) fn read_signal(&mut self, call: &Call, id: FileId) -> Answer {
+    pub(super) fn read_signal(&mut self, call: &Call, id: FileId) -> CallResult {
         let [_, buffer, length, ..] = call.arguments();
         if call.number() != libc::SYS_read {
             return self.reject(call, "readv on a signalfd", Errno::EINVAL);

@@ -10,7 +10,7 @@ use nix::libc;
 use nix::unistd::{Pid, getpgid};
 
 use super::Tracer;
-use super::call::{Answer, Call, Reply, SUCCESS, int};
+use super::call::{Call, CallResult, Reply, SUCCESS, int};
 use super::clocks::{NANOSECOND, read_time};
 use super::lifecycle::Member;
 use super::returns::Return;
@@ -70,7 +70,7 @@ fn is_interrupted(thread: ThreadId, wait: &Wait) -> bool {
 }
 
 impl Tracer {
-    pub(super) fn kill(&mut self, call: &Call) -> Answer {
+    pub(super) fn kill(&mut self, call: &Call) -> CallResult {
         let [target, signal, ..] = call.arguments().map(int);
         if target <= 0 && self.hosts.is_some() {
             return self.kill_group(call, -target, signal);
@@ -95,7 +95,7 @@ impl Tracer {
     }
 
     /// Signals a real process group. Group 0 means the caller's group.
-    fn kill_group(&mut self, call: &Call, group: ThreadId, signal: i32) -> Answer {
+    fn kill_group(&mut self, call: &Call, group: ThreadId, signal: i32) -> CallResult {
         let group_of = |process| getpgid(Some(Pid::from_raw(process))).map(Pid::as_raw);
         let group = if group == 0 { group_of(call.process)? } else { group };
 
@@ -124,7 +124,7 @@ impl Tracer {
         SUCCESS
     }
 
-    pub(super) fn kill_thread(&mut self, call: &Call) -> Answer {
+    pub(super) fn kill_thread(&mut self, call: &Call) -> CallResult {
         let [first, second, third, ..] = call.arguments().map(int);
         let (thread, signal) =
             if call.number() == libc::SYS_tkill { (first, second) } else { (second, third) };
@@ -138,7 +138,7 @@ impl Tracer {
     }
 
     /// Handles `sigqueue`. The kernel sends the signal, because it carries a value and the sender's ID.
-    pub(super) fn queue_signal(&mut self, call: &Call) -> Answer {
+    pub(super) fn queue_signal(&mut self, call: &Call) -> CallResult {
         let mut registers = call.registers();
         let process = self.ids.to_real(int(registers.rdi));
         registers.rdi = process.cast_unsigned().into();
@@ -148,7 +148,7 @@ impl Tracer {
         self.follow(call, registers, Return::Signalled(process))
     }
 
-    pub(super) fn await_signal(&mut self, call: &Call) -> Answer {
+    pub(super) fn await_signal(&mut self, call: &Call) -> CallResult {
         let [set, _, timeout, ..] = call.arguments();
         let (blocked, awaited, timeout) = match call.number() {
             libc::SYS_rt_sigsuspend => (Some(call.read_words::<1>(set)?[0]), 0, None),

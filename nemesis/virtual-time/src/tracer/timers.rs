@@ -8,7 +8,7 @@ use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::Tracer;
-use super::call::{Answer, Call, Reply, SUCCESS, int};
+use super::call::{Call, CallResult, Reply, SUCCESS, int};
 use super::clocks::{MICROSECOND, NANOSECOND, SECOND, is_cpu_clock, is_wall_clock, read_time, write_time};
 use super::signals::{bit, pending_signals};
 use crate::scheduler::{ThreadId, Time};
@@ -108,7 +108,7 @@ impl Tracer {
     }
 
     #[expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
-    pub(super) fn alarm(&mut self, call: &Call) -> Answer {
+    pub(super) fn alarm(&mut self, call: &Call) -> CallResult {
         let seconds = Time::from(int(call.arguments()[0]).cast_unsigned());
         let due = (seconds > 0).then(|| self.after(seconds * SECOND));
         let position = self.alarm_timer(call);
@@ -117,7 +117,7 @@ impl Tracer {
         Ok(Reply::Value(self.time_left(previous.unwrap_or(0)).div_ceil(SECOND)))
     }
 
-    pub(super) fn setitimer(&mut self, call: &Call) -> Answer {
+    pub(super) fn setitimer(&mut self, call: &Call) -> CallResult {
         let [kind, setting, previous, ..] = call.arguments();
         if int(kind) != libc::ITIMER_REAL {
             self.count_leak("setitimer for CPU time");
@@ -127,7 +127,7 @@ impl Tracer {
         self.arm(call, position, 0, [setting, previous], MICROSECOND)
     }
 
-    pub(super) fn timer_create(&mut self, call: &Call) -> Answer {
+    pub(super) fn timer_create(&mut self, call: &Call) -> CallResult {
         let [clock, event, result, ..] = call.arguments();
         if is_cpu_clock(int(clock)) {
             self.count_leak("timer_create for CPU time");
@@ -164,7 +164,7 @@ impl Tracer {
     }
 
     /// Handles `getitimer`, `timer_gettime` and `timerfd_gettime`.
-    pub(super) fn get_timer(&mut self, call: &Call) -> Answer {
+    pub(super) fn get_timer(&mut self, call: &Call) -> CallResult {
         let [which, result, ..] = call.arguments();
         let (name, unit) = match call.number() {
             libc::SYS_timer_gettime => (Name::Posix(int(which)), NANOSECOND),
@@ -186,7 +186,7 @@ impl Tracer {
         write_time(call, address + TIME_SIZE, self.time_left(timer.due.unwrap_or(0)), unit)
     }
 
-    pub(super) fn timer_settime(&mut self, call: &Call) -> Answer {
+    pub(super) fn timer_settime(&mut self, call: &Call) -> CallResult {
         let [number, flags, setting, previous, ..] = call.arguments();
         let Some(position) = self.find_timer(call, Name::Posix(int(number))) else {
             return Ok(Reply::Kernel);
@@ -194,14 +194,14 @@ impl Tracer {
         self.arm(call, position, int(flags), [setting, previous], NANOSECOND)
     }
 
-    pub(super) fn timer_delete(&mut self, call: &Call) -> Answer {
+    pub(super) fn timer_delete(&mut self, call: &Call) -> CallResult {
         let name = Name::Posix(int(call.arguments()[0]));
         let Some(position) = self.find_timer(call, name) else { return Ok(Reply::Kernel) };
         self.timers.remove(position);
         SUCCESS
     }
 
-    pub(super) fn timerfd_settime(&mut self, call: &Call) -> Answer {
+    pub(super) fn timerfd_settime(&mut self, call: &Call) -> CallResult {
         let [descriptor, flags, setting, previous, ..] = call.arguments();
         let file = self.copy_descriptor(call, int(descriptor))?;
         sys::set_timer_file(&file, false)?;
@@ -227,7 +227,14 @@ impl Tracer {
     }
 
     /// Arms a timer with the setting at `addresses[0]`, and writes the old setting to `addresses[1]`.
-    fn arm(&mut self, call: &Call, position: usize, flags: i32, addresses: [u64; 2], unit: Time) -> Answer {
+    fn arm(
+        &mut self,
+        call: &Call,
+        position: usize,
+        flags: i32,
+        addresses: [u64; 2],
+        unit: Time,
+    ) -> CallResult {
         let [setting, previous] = addresses;
         let interval = read_time(call, setting, unit)?.ok_or(Errno::EFAULT)?;
         let first = read_time(call, setting + TIME_SIZE, unit)?.ok_or(Errno::EFAULT)?;

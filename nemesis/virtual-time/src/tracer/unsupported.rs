@@ -13,7 +13,7 @@ use nix::errno::Errno;
 use nix::libc;
 
 use super::Tracer;
-use super::call::{Answer, Call};
+use super::call::{Call, CallResult};
 use crate::scheduler::{ThreadId, Time};
 
 /// A process that is still running this long after it was denied a feature is assumed not to need that
@@ -38,7 +38,7 @@ impl Tracer {
         self.record.obstacle.get_or_insert(sentence);
     }
 
-    pub(super) fn reject(&mut self, call: &Call, what: &'static str, error: Errno) -> Answer {
+    pub(super) fn reject(&mut self, call: &Call, what: &'static str, error: Errno) -> CallResult {
         self.record_missing_feature(call.process, what);
         Err(error)
     }

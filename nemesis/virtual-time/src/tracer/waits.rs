@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use nix::errno::Errno;
 
 use super::Tracer;
-use super::call::{Answer, Call, SUCCESS};
+use super::call::{Call, CallResult, SUCCESS};
 use super::clocks::{NANOSECOND, write_time};
 use super::polling::FileWait;
 use crate::scheduler::{Time, Wakeup};
@@ -49,7 +49,7 @@ impl Wait {
 
 impl Tracer {
     /// Completes the call of a thread that has been scheduled, or makes it wait again.
-    pub(super) fn end_wait(&mut self, call: &Call, wait: Wait, wakeup: Wakeup) -> Answer {
+    pub(super) fn end_wait(&mut self, call: &Call, wait: Wait, wakeup: Wakeup) -> CallResult {
         let is_signalled = std::mem::take(&mut self.thread(call.thread).is_signalled);
         match (wait, wakeup) {
             (Wait::Files(wait), _) => self.end_file_wait(call, wait, wakeup, is_signalled),

@@ -315,7 +315,7 @@ impl<'a> Turn<'a> {
                 if let Some(wait) = &wait
                     && cluster.is_async()
                 {
-                    connection.asked.add(wait);
+                    connection.awaited.add(wait);
                 }
                 Wait::add(&mut self.wait, wait);
                 is_tracking.then(|| cluster.node.take_changes())

@@ -17,7 +17,7 @@ const NO_CLUSTER: &str = "ERR This instance has cluster support disabled";
 impl Turn<'_> {
     pub(super) fn cluster_command(&mut self, command: Command) -> Done {
         let cluster = require_cluster(&mut self.server.engine)?;
-        let asker = (self.place, self.connection.number);
+        let requester = (self.place, self.connection.number);
         let connection = &mut *self.connection;
         // The Raft thread responds to these requests, so the connection blocks until then.
         let wait = |is_asked: bool| {
@@ -39,12 +39,12 @@ impl Turn<'_> {
                 reply::status(&mut connection.replies, "OK");
             }
             Command::Request(Request::PauseMoves(is_paused)) => {
-                connection.blocked = wait(cluster.ask_for(asker, Proposal::Pause(is_paused)))?;
+                connection.blocked = wait(cluster.ask_for(requester, Proposal::Pause(is_paused)))?;
             }
             Command::Request(Request::Forget(id)) => {
-                connection.blocked = wait(cluster.ask_to_forget(asker, &id))?;
+                connection.blocked = wait(cluster.ask_to_forget(requester, &id))?;
             }
-            Command::Status => connection.blocked = wait(cluster.ask_status(asker))?,
+            Command::Status => connection.blocked = wait(cluster.ask_status(requester))?,
             _ => return Err(error(cache::command::CommandError::Syntax)),
         }
         Ok(())

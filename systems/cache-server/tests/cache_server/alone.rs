@@ -59,8 +59,8 @@ fn request_of_a_web_page_changes_nothing() {
     for method in ["POST", "PUT"] {
         let request =
             format!("{method} / HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 10\r\n\r\nFLUSHALL\r\n");
-        let answer = server.ask(request.as_bytes());
-        assert!(answer.ends_with("-ERR Protocol error: this is not an HTTP server\r\n"), "{answer}");
+        let response = server.ask(request.as_bytes());
+        assert!(response.ends_with("-ERR Protocol error: this is not an HTTP server\r\n"), "{response}");
     }
     assert_eq!(server.ask(b"GET a\r\n"), "$1\r\n1\r\n");
 }

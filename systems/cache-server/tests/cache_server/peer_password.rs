@@ -50,7 +50,7 @@ impl Cluster {
     /// An initial member starts anyway if its peers don't respond within a second, so slower attempts are
     /// retried.
     fn assert_rejects(&self, node: usize, password: &str) {
-        const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+        const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
         let (port, stderr) = (Port::reserve().unwrap(), self.data.path().join("stderr"));
         let log = || fs::read_to_string(&stderr).unwrap();
         let mut command = program();
@@ -66,7 +66,7 @@ impl Cluster {
             if !log().contains("listens at") {
                 return Some(status);
             }
-            assert!(began.elapsed() >= ANSWER_TIMEOUT, "it has started: {}", log());
+            assert!(began.elapsed() >= RESPONSE_TIMEOUT, "it has started: {}", log());
             fs::remove_dir_all(self.data.path().join(format!("n{node}"))).unwrap();
             None
         });

@@ -106,8 +106,8 @@ fn any_change_of_a_watched_key_aborts_the_transaction() {
     ];
     for change in changes {
         assert_eq!(client.ask("FLUSHALL; MSET k 1 old 1; WATCH k"), "+OK");
-        let answer = other.ask(change);
-        assert_eq!(client.ask("MULTI; SET k 3; EXEC"), "*-1", "{change} was answered {answer}");
+        let response = other.ask(change);
+        assert_eq!(client.ask("MULTI; SET k 3; EXEC"), "*-1", "{change} was answered {response}");
     }
 }
 

@@ -31,7 +31,7 @@ const TIMESTAMP_RESOLUTION: Duration = Duration::from_millis(1);
 
 /// The writes that were acknowledged to clients before they were fully replicated. The keys are
 /// `(shard, primary term)` and then the record number.
-pub(super) type Answered = BTreeMap<(usize, Index), BTreeMap<u64, Writes>>;
+pub(super) type AcknowledgedWrites = BTreeMap<(usize, Index), BTreeMap<u64, Writes>>;
 
 /// The acknowledged writes in one record.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -52,9 +52,9 @@ pub(super) struct Pending {
 /// The last batch of each shard that a client's replies depend on, so that the client can wait for
 /// replication.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Asked(BTreeMap<usize, u64>);
+pub struct AwaitedBatches(BTreeMap<usize, u64>);
 
-impl Asked {
+impl AwaitedBatches {
     /// Records the batch that a reply depends on, for each of the reply's shards.
     pub fn add(&mut self, wait: &Wait) {
         self.0.extend(wait.shards().map(|shard| (shard, wait.batch())));
@@ -62,11 +62,11 @@ impl Asked {
 }
 
 impl Node {
-    /// Returns the number of replicas that have all batches in `asked`. Returns `None` if this process was
-    /// replaced as primary before those batches were fully replicated, so waiting longer can't help.
-    pub fn replicas_with(&self, asked: &Asked) -> Option<usize> {
+    /// Returns the number of replicas that have all batches in `invocation`. Returns `None` if this process
+    /// was replaced as primary before those batches were fully replicated, so waiting longer can't help.
+    pub fn replicas_with(&self, invocation: &AwaitedBatches) -> Option<usize> {
         let mut fewest = self.replicas();
-        for (&shard, &batch) in &asked.0 {
+        for (&shard, &batch) in &invocation.0 {
             let holding = &self.shards[shard];
             if batch <= holding.ended {
                 if batch > holding.ended_with || batch <= holding.unsure {

@@ -65,7 +65,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::{Bugs, Index, NodeId};
 
-pub use early::Asked;
+pub use early::AwaitedBatches;
 pub use message::{Action, Frame, Hello, Parcel, Update};
 pub use primary::{Outcome, Progress, Wait};
 pub use replica::MessageError;
@@ -126,7 +126,7 @@ pub struct Node {
     /// without waiting for them.
     trusted: u64,
     /// In async mode, the writes that were acknowledged to clients before they were fully replicated.
-    answered: early::Answered,
+    answered: early::AcknowledgedWrites,
 }
 
 /// This process's state for one shard.
@@ -316,7 +316,7 @@ impl Node {
             expiry: expiry::Expiry::default(),
             is_stopping: false,
             trusted: 0,
-            answered: early::Answered::new(),
+            answered: early::AcknowledgedWrites::new(),
         }
     }
 

@@ -18,7 +18,7 @@ use wire::event_store::client::users::{
 
 use super::{Auth, caller, credentials_status, user_not_found};
 use crate::errors::{Error, missing_part};
-use crate::streams::Answers;
+use crate::streams::ResponseStream;
 
 type Done = Result<Response<Empty>, Status>;
 
@@ -74,7 +74,7 @@ impl Auth {
 
 #[tonic::async_trait]
 impl Users for Auth {
-    type DetailsStream = Answers<DetailsResp>;
+    type DetailsStream = ResponseStream<DetailsResp>;
 
     async fn create(&self, request: Request<DefineReq>) -> Done {
         let caller = caller(&request);

@@ -147,11 +147,11 @@ impl Backup {
 
 /// Passes each chunk of a streaming response to `write`. `path` is only used in error messages.
 async fn receive(
-    answer: Result<Response<Streaming<Piece>>, Status>,
+    response: Result<Response<Streaming<Piece>>, Status>,
     path: &Path,
     mut write: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<(), Failure> {
-    let mut pieces = answer.map_err(|status| error_message(&status))?.into_inner();
+    let mut pieces = response.map_err(|status| error_message(&status))?.into_inner();
     loop {
         let next = timeout(TIMEOUT, pieces.message()).await;
         let next = next.map_err(|_| format!("the node sent nothing for {} s", TIMEOUT.as_secs()))?;

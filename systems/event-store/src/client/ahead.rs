@@ -50,8 +50,8 @@ async fn last_time(channel: Channel) -> Option<u64> {
         ..read_req::Options::default()
     };
     let mut client = StreamsClient::new(channel).max_decoding_message_size(64 << 20);
-    let answer = client.read(ReadReq { options: Some(options) }).await.ok()?.into_inner().message().await;
-    match answer.ok()?? {
+    let response = client.read(ReadReq { options: Some(options) }).await.ok()?.into_inner().message().await;
+    match response.ok()?? {
         ReadResp { content: Some(Content::Event(event)) } => Some(created(&event.event?)),
         _ => None,
     }

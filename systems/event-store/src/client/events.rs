@@ -228,9 +228,9 @@ impl Append {
         // Retries are safe: they reuse the event IDs, so the server deduplicates an append whose response was
         // lost.
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let answer = loop {
+        let response = loop {
             match client.append(stream::iter(parts.clone())).await {
-                Ok(answer) => break answer.into_inner(),
+                Ok(response) => break response.into_inner(),
                 Err(status) if !is_transient(&status) => {
                     return Err(Failed { why: error_message(&status), is_rejected: true });
                 }
@@ -252,7 +252,7 @@ impl Append {
             }
         };
         print_warnings(warnings);
-        match answer.result {
+        match response.result {
             Some(Done::Success(done)) => Ok(match done.position_option {
                 Some(PositionOption::Position(position)) => position.commit_position,
                 _ => 0,

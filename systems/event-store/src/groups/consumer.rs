@@ -84,13 +84,13 @@ async fn serve_consumer(
             request = requests.message() => request,
             () = inbox.closed() => return None,
         };
-        let answer = match request {
+        let response = match request {
             Ok(Some(request)) => answer(consumer, request),
             Ok(None) => break Departure::Voluntary,
             Err(_) => None,
         };
-        let Some(answer) = answer else { break Departure::Dropped };
-        inbox.send(answer).await.ok()?;
+        let Some(response) = response else { break Departure::Dropped };
+        inbox.send(response).await.ok()?;
     };
     inbox.send(Message::Disconnect(consumer)).await.ok()?;
     Some(departure)

@@ -21,9 +21,9 @@ use super::{Groups, ParkedAction, consumer, group_error, missing};
 use crate::auth::caller;
 use crate::errors::{Error, missing_part};
 use crate::reading::check_served;
-use crate::streams::Answers;
+use crate::streams::ResponseStream;
 
-type Answer<T> = Result<Response<T>, Status>;
+type GrpcResult<T> = Result<Response<T>, Status>;
 
 impl Groups {
     /// Proposes a change to a group. The inner result is an error if the store rejects the change. That error
@@ -42,7 +42,7 @@ impl Groups {
     }
 
     /// Updates or deletes a group, and drops its consumers.
-    async fn replace(&self, caller: &Caller, id: &GroupId, change: Change) -> Answer<Empty> {
+    async fn replace(&self, caller: &Caller, id: &GroupId, change: Change) -> GrpcResult<Empty> {
         self.change(caller, change.encode()).await?.map_err(|_| missing(id))?;
         // Wake the group's task, so that it notices the change and exits.
         self.wake(id);
@@ -85,9 +85,9 @@ fn authorize_info(view: &View, caller: &Caller, id: &GroupId) -> Result<(), Acce
 
 #[tonic::async_trait]
 impl PersistentSubscriptions for Groups {
-    type ReadStream = Answers<ReadResp>;
+    type ReadStream = ResponseStream<ReadResp>;
 
-    async fn create(&self, request: Request<DefineReq>) -> Answer<Empty> {
+    async fn create(&self, request: Request<DefineReq>) -> GrpcResult<Empty> {
         let caller = caller(&request);
         let definition = definition(request.into_inner())?;
         let id = definition.id.clone();
@@ -103,7 +103,7 @@ impl PersistentSubscriptions for Groups {
         }
     }
 
-    async fn update(&self, request: Request<DefineReq>) -> Answer<Empty> {
+    async fn update(&self, request: Request<DefineReq>) -> GrpcResult<Empty> {
         let caller = caller(&request);
         let definition = definition(request.into_inner())?;
         let first = self.first_place(&caller, &definition).await?;
@@ -116,7 +116,7 @@ impl PersistentSubscriptions for Groups {
         self.replace(&caller, &id, Change::Update { id: id.clone(), settings, start: first }).await
     }
 
-    async fn delete(&self, request: Request<DeleteReq>) -> Answer<Empty> {
+    async fn delete(&self, request: Request<DeleteReq>) -> GrpcResult<Empty> {
         let caller = caller(&request);
         let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
         let id = group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name)?;
@@ -125,7 +125,7 @@ impl PersistentSubscriptions for Groups {
         self.replace(&caller, &id, Change::Delete { id: id.clone() }).await
     }
 
-    async fn read(&self, request: Request<Streaming<ReadReq>>) -> Answer<Self::ReadStream> {
+    async fn read(&self, request: Request<Streaming<ReadReq>>) -> GrpcResult<Self::ReadStream> {
         let client = Client::of(&request);
         let mut requests = request.into_inner();
         let first = requests.message().await?.and_then(|first| first.content);
@@ -141,7 +141,7 @@ impl PersistentSubscriptions for Groups {
         Ok(Response::new(Box::pin(consumer::connect(task, (id, options, client), requests).await?)))
     }
 
-    async fn get_info(&self, request: Request<GetInfoReq>) -> Answer<GetInfoResp> {
+    async fn get_info(&self, request: Request<GetInfoReq>) -> GrpcResult<GetInfoResp> {
         let caller = caller(&request);
         let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
         let id = group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name)?;
@@ -152,13 +152,13 @@ impl PersistentSubscriptions for Groups {
         Ok(Response::new(GetInfoResp { subscription_info: Some(info) }))
     }
 
-    async fn replay_parked(&self, request: Request<ReplayParkedReq>) -> Answer<Empty> {
+    async fn replay_parked(&self, request: Request<ReplayParkedReq>) -> GrpcResult<Empty> {
         self.serve_parked(&caller(&request), ParkedAction::Replay, request.into_inner())
             .await
             .map(Response::new)
     }
 
-    async fn list(&self, request: Request<ListReq>) -> Answer<ListResp> {
+    async fn list(&self, request: Request<ListReq>) -> GrpcResult<ListResp> {
         let caller = caller(&request);
         let source = request.into_inner().options.and_then(|options| options.list_for_stream);
         let of_source =
@@ -186,7 +186,7 @@ impl PersistentSubscriptions for Groups {
         }
     }
 
-    async fn restart_subsystem(&self, request: Request<Empty>) -> Answer<Empty> {
+    async fn restart_subsystem(&self, request: Request<Empty>) -> GrpcResult<Empty> {
         self.node.lead(&caller(&request), Role::Ops).await?;
         self.running().clear();
         Ok(Response::new(Empty {}))

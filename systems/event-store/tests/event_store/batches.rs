@@ -30,11 +30,11 @@ async fn codes(
     client: &mut StreamsClient<Channel>,
     parts: Vec<BatchAppendReq>,
 ) -> (BTreeMap<u64, Code>, Option<Status>) {
-    let mut answers = client.batch_append(stream::iter(parts)).await.unwrap().into_inner();
+    let mut responses = client.batch_append(stream::iter(parts)).await.unwrap().into_inner();
     let mut codes = BTreeMap::new();
     loop {
-        let BatchAppendResp { correlation_id, result, .. } = match answers.message().await {
-            Ok(Some(answer)) => answer,
+        let BatchAppendResp { correlation_id, result, .. } = match responses.message().await {
+            Ok(Some(response)) => response,
             Ok(None) => return (codes, None),
             Err(why) => return (codes, Some(why)),
         };

@@ -34,8 +34,8 @@ async fn stream_with_metadata_only_exists_for_an_append() {
         let contents =
             [append_req::Content::Options(options), append_req::Content::ProposedMessage(event(2, "2"))];
         let contents = contents.map(|content| AppendReq { content: Some(content) });
-        let answer = client.append(futures_util::stream::iter(contents)).await.unwrap().into_inner();
-        assert_eq!(matches!(answer.result, Some(append_resp::Result::Success(_))), is_appended, "{stream}");
+        let response = client.append(futures_util::stream::iter(contents)).await.unwrap().into_inner();
+        assert_eq!(matches!(response.result, Some(append_resp::Result::Success(_))), is_appended, "{stream}");
     }
     // The second append to `a` reused the event ID, so it was deduplicated.
     assert_eq!(read(&mut client, of_stream("a", 0)).await.unwrap().len(), 1);

@@ -79,8 +79,8 @@ async fn append(
         .chain(events)
         .map(|content| AppendReq { content: Some(content) })
         .collect();
-    let answer = client.append(futures_util::stream::iter(contents)).await?;
-    Ok(answer.into_inner().result.unwrap())
+    let response = client.append(futures_util::stream::iter(contents)).await?;
+    Ok(response.into_inner().result.unwrap())
 }
 
 #[derive(Clone, Copy)]

@@ -31,7 +31,7 @@ async fn place_pay_and_ship() {
         example::run(&url, &words).await
     };
     retry(async || orders("setup").await).await;
-    for (command, answer) in [
+    for (command, response) in [
         ("pay 1", Err("there is no such order")),
         ("place 1 alice 1999", Ok("order-1: alice, 1999 cents, placed")),
         ("place 1 bob 5", Err("the order exists already")),
@@ -41,7 +41,7 @@ async fn place_pay_and_ship() {
         ("place 2 alice 1", Ok("order-2: alice, 1 cents, placed")),
         ("pay 2", Ok("order-2: alice, 1 cents, paid")),
     ] {
-        assert_eq!(orders(command).await, answer.map(str::to_owned).map_err(str::to_owned), "{command}");
+        assert_eq!(orders(command).await, response.map(str::to_owned).map_err(str::to_owned), "{command}");
     }
     let query = |arguments: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_event-store"));

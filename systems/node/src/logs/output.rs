@@ -188,8 +188,8 @@ mod tests {
             output.push(line.into());
         }
         // Accept the first line and four bytes of the second, and then fail as a full disk would.
-        for answer in [Ok(100), Ok(4), full(), full()] {
-            allow.send(answer).unwrap();
+        for response in [Ok(100), Ok(4), full(), full()] {
+            allow.send(response).unwrap();
         }
         output.flush(LONG);
         drop(allow);

@@ -187,7 +187,7 @@ impl<M: Machine> Peer for Incoming<M> {
         tracing::info!(node = %self.gate.identity.node, %peer, boot = first.boot, "peer connected");
         claims.note_peer(peer, claim);
         self.shared.links.introduce(peer, generation, &first.peer_urls);
-        let (answer, answers) = mpsc::channel(1);
+        let (response, responses) = mpsc::channel(1);
         let gate = self.gate.clone();
         let queue = self.queue.clone();
         let shared = Arc::clone(&self.shared);
@@ -196,10 +196,10 @@ impl<M: Machine> Peer for Incoming<M> {
             if let Err(status) = end {
                 tracing::info!(node = %gate.identity.node, %peer, reason = status.message(), "peer disconnected");
                 // Send the error to the peer. Ignore a failure, because the connection may already be closed.
-                let _ = answer.send(Err(status)).await;
+                let _ = response.send(Err(status)).await;
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(answers))))
+        Ok(Response::new(Box::pin(ReceiverStream::new(responses))))
     }
 
     async fn roster(&self, request: Request<RosterRequest>) -> Result<Response<RosterResponse>, Status> {
@@ -210,10 +210,10 @@ impl<M: Machine> Peer for Incoming<M> {
                 format!("{} belongs to cluster {:?}, not to {asked:?}", identity.node, identity.token());
             return Err(Status::permission_denied(why));
         }
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let full = |_| Status::unavailable(format!("the queue of {} is full", identity.node));
         self.queue.try_send(handle::Request::Call(Call::Members, reply)).map_err(full)?;
-        match answer.await {
+        match response.await {
             Ok(Outcome::Members(members)) => Ok(Response::new(roster(&identity.cluster, &members, false))),
             Ok(Outcome::Failed(_)) => {
                 Ok(Response::new(roster(&identity.cluster, &self.shared.latest_members(), true)))

@@ -269,8 +269,9 @@ impl Link {
         let claim = self.introduction.claims.own();
         let mut request = self.introduction.security.request(&connection.credentials, self.frames(claim));
         request.metadata_mut().insert(Claim::HEADER, claim.to_string().parse().expect("a claim is ASCII"));
-        let answers = PeerClient::new(connection.channel.clone()).link(request).await.map_err(with_causes)?;
-        Ok((claim, answers.into_inner()))
+        let responses =
+            PeerClient::new(connection.channel.clone()).link(request).await.map_err(with_causes)?;
+        Ok((claim, responses.into_inner()))
     }
 
     /// Waits until the link closes. This node's cluster ID claim is in the RPC's headers, so when the claim
@@ -278,14 +279,14 @@ impl Link {
     async fn hold(
         self: &Arc<Link>,
         connection: &Connection,
-        (mut claim, mut answers): Call,
+        (mut claim, mut responses): Call,
     ) -> Result<(), Status> {
         loop {
-            while answers.message().await?.is_some() {}
+            while responses.message().await?.is_some() {}
             if claim == self.introduction.claims.own() {
                 return Ok(());
             }
-            (claim, answers) = self.call(connection).await?;
+            (claim, responses) = self.call(connection).await?;
         }
     }
 
@@ -310,9 +311,9 @@ impl Link {
         loop {
             tokio::time::sleep(MEASURE_INTERVAL).await;
             let began = Instant::now();
-            let answer = self.ask(questions::PING, Bytes::new()).await;
+            let response = self.ask(questions::PING, Bytes::new()).await;
             // Earlier releases respond with `Unimplemented`, which still measures a round trip.
-            if answer.err().is_none_or(|status| status.code() == Code::Unimplemented) {
+            if response.err().is_none_or(|status| status.code() == Code::Unimplemented) {
                 self.round_trips.add(began.elapsed());
             }
         }

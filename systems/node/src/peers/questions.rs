@@ -42,7 +42,7 @@ impl Service<http::Request<Body>> for Questions {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let extension = self.0.extension();
         let topic = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
-        let answer = tower::service_fn(move |question: Request<Bytes>| {
+        let response = tower::service_fn(move |question: Request<Bytes>| {
             let extension = extension.clone();
             let topic = topic.clone();
             async move {
@@ -54,7 +54,7 @@ impl Service<http::Request<Body>> for Questions {
             }
         });
         let mut grpc = tonic::server::Grpc::new(ProstCodec::<Bytes, Bytes>::default());
-        Box::pin(async move { Ok(grpc.unary(answer, request).await) })
+        Box::pin(async move { Ok(grpc.unary(response, request).await) })
     }
 }
 

@@ -412,7 +412,7 @@ async fn unknown_methods_are_unimplemented_by_name() {
 async fn url_as_authority_is_accepted() {
     let cluster = Cluster::start(1).await;
     for host in ["http://127.0.0.1:2379", "http://localhost:2379", "http://[::1]:2379"] {
-        let first = raw::first_answer(&cluster.nodes[0].client_url, host).await;
+        let first = raw::first_response(&cluster.nodes[0].client_url, host).await;
         assert_eq!(first, "200", "from {host}");
     }
 }

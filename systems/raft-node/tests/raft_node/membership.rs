@@ -55,7 +55,7 @@ async fn has_started(through: &Node, id: u64) {
 /// A node in a new cluster starts anyway if its peers don't respond within a second, so an attempt that takes
 /// that long is retried.
 async fn startup_error_without_data(node: &mut Node, state: &str) -> String {
-    const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+    const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
     let (data, stderr) = (node.data(), node.data().with_extension("refusal"));
     let has_started = || wal::Identity::in_directory(&data).is_ok_and(|identity| identity.is_some());
     node.add_flag("--initial-cluster-state", state);
@@ -72,7 +72,7 @@ async fn startup_error_without_data(node: &mut Node, state: &str) -> String {
             assert_eq!(node.exit().await.code(), Some(254), "{said}");
             return said;
         }
-        assert!(state == "new" && began.elapsed() >= ANSWER_TIMEOUT, "it has started: {said}");
+        assert!(state == "new" && began.elapsed() >= RESPONSE_TIMEOUT, "it has started: {said}");
         node.kill().await;
     }
     panic!("it has started each time");

@@ -11,11 +11,11 @@ const RESET: u8 = 3;
 const SETTINGS: u8 = 4;
 
 /// Calls `Maintenance/Status` with this `:authority` header. Returns `200`, or a description of the failure.
-pub(crate) async fn first_answer(url: &str, authority: &str) -> String {
+pub(crate) async fn first_response(url: &str, authority: &str) -> String {
     answer(url, authority, 0).await
 }
 
-/// Like `first_answer`, but first sends `cancelled` requests and cancels them immediately.
+/// Like `first_response`, but first sends `cancelled` requests and cancels them immediately.
 pub(crate) async fn answer_after_cancelling(url: &str, cancelled: u8) -> String {
     answer(url, "node", cancelled).await
 }

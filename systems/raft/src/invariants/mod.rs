@@ -48,7 +48,7 @@ pub use violation::{Property, Violation};
 
 use crate::entry::Entry;
 use crate::ids::{EntryId, Index, NodeId, RequestId};
-use crate::interface::{Answer, HardState, Role};
+use crate::interface::{ClientResponse, HardState, Role};
 use crate::log::Log;
 use crate::message::Envelope;
 use crate::raft::Raft;
@@ -164,8 +164,8 @@ impl Invariants {
     }
 
     /// Reports the result that `node` returned for a request.
-    pub fn answered(&mut self, node: NodeId, answer: &Answer) -> Result<(), Violation> {
-        self.check_once(|whole| whole.reads.answered(node, answer))
+    pub fn answered(&mut self, node: NodeId, response: &ClientResponse) -> Result<(), Violation> {
+        self.check_once(|whole| whole.reads.answered(node, response))
     }
 
     /// The highest commit index that any node has had.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::Violation;
 use crate::ids::{Index, NodeId, RequestId};
-use crate::interface::Answer;
+use crate::interface::ClientResponse;
 
 /// The pending reads, each with the commit index at the time it was submitted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -17,19 +17,21 @@ impl Reads {
         self.0.insert(read, committed);
     }
 
-    pub(super) fn answered(&mut self, node: NodeId, answer: &Answer) -> Result<(), Violation> {
-        match *answer {
-            Answer::Rejected { id, .. } => {
+    pub(super) fn answered(&mut self, node: NodeId, response: &ClientResponse) -> Result<(), Violation> {
+        match *response {
+            ClientResponse::Rejected { id, .. } => {
                 self.0.remove(&id);
             }
-            Answer::ReadAt { id, index } => {
+            ClientResponse::ReadAt { id, index } => {
                 if let Some(committed) = self.0.remove(&id)
                     && index < committed
                 {
                     return Err(Violation::ReadTooOld { node, read: id, index, committed });
                 }
             }
-            Answer::Accepted { .. } | Answer::Forwarded { .. } | Answer::Transferred { .. } => {}
+            ClientResponse::Accepted { .. }
+            | ClientResponse::Forwarded { .. }
+            | ClientResponse::Transferred { .. } => {}
         }
         Ok(())
     }

@@ -307,9 +307,9 @@ fn reads_are_current() {
     let read = |seq| RequestId { session: SessionId(1), seq };
     invariants.asked(read(1));
     invariants.asked(read(2));
-    assert_eq!(invariants.answered(N1, &Answer::ReadAt { id: read(1), index: Index(1) }), Ok(()));
+    assert_eq!(invariants.answered(N1, &ClientResponse::ReadAt { id: read(1), index: Index(1) }), Ok(()));
     assert_violation(
-        invariants.answered(N1, &Answer::ReadAt { id: read(2), index: Index(0) }),
+        invariants.answered(N1, &ClientResponse::ReadAt { id: read(2), index: Index(0) }),
         Property::ReadsAreCurrent,
         "n1 served a read at log index 0 after index 1 was committed",
     );

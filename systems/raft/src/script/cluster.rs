@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::{
-    Answer, Change, Checkpoint, Config, Diverged, Entry, EntryId, Envelope, HardState, Input, Invariants,
-    Log, Membership, Mono, NodeId, Now, Offer, Output, Persist, PersistId, Proposal, Raft, Request,
-    RequestId, Restored, Role, SessionId, Suffix, Timer, Violation, Wall, Wanted,
+    Change, Checkpoint, ClientResponse, Config, Diverged, Entry, EntryId, Envelope, HardState, Input,
+    Invariants, Log, Membership, Mono, NodeId, Now, Offer, Output, Persist, PersistId, Proposal, Raft,
+    Request, RequestId, Restored, Role, SessionId, Suffix, Timer, Violation, Wall, Wanted,
 };
 
 /// A node: its core while it runs, and its disk.
@@ -80,7 +80,7 @@ pub struct Cluster {
     /// The simulated time. [`Cluster::hurry`] can move one node's clock ahead of it.
     pub now: Now,
     /// Responses to clients that the caller hasn't collected yet.
-    pub answers: Vec<(NodeId, Answer)>,
+    pub answers: Vec<(NodeId, ClientResponse)>,
     /// Descriptions of sent messages that the caller hasn't collected yet, or `None` if recording is off.
     pub sent: Option<Vec<String>>,
     /// Whether writes stay pending until `complete` is called.
@@ -420,10 +420,10 @@ impl Cluster {
             self.check(verdict);
             known(&mut self.nodes, id).applied.push(entry);
         }
-        for answer in out.answer {
-            let verdict = self.invariants.answered(id, &answer);
+        for response in out.answer {
+            let verdict = self.invariants.answered(id, &response);
             self.check(verdict);
-            self.answers.push((id, answer));
+            self.answers.push((id, response));
         }
         while !self.slow_disks && !self.nodes[&id].writing.is_empty() {
             self.complete(id);

@@ -6,7 +6,7 @@ use std::fmt::{self, Write as _};
 use super::cluster::Cluster;
 use super::command::{Command, Disks, Link, Malformed, Shape};
 use crate::ids::NodeId;
-use crate::interface::{Answer, Timer};
+use crate::interface::{ClientResponse, Timer};
 use crate::invariants::Violation;
 use crate::lease::Lease;
 use crate::snapshot::Tail;
@@ -262,13 +262,17 @@ fn report(
     for line in cluster.sent.replace(Vec::new()).unwrap_or_default() {
         writeln!(output, "{line}")?;
     }
-    for (node, answer) in cluster.answers.drain(..) {
-        match answer {
-            Answer::Accepted { id, entry } => writeln!(output, "{node} answers {id}: accepted as {entry}"),
-            Answer::Forwarded { id, to } => writeln!(output, "{node} answers {id}: forwarded to {to}"),
-            Answer::Rejected { id, why } => writeln!(output, "{node} answers {id}: refused, {why}"),
-            Answer::Transferred { id, to } => writeln!(output, "{node} answers {id}: {to} leads"),
-            Answer::ReadAt { id, index } => writeln!(output, "{node} answers {id}: read at {index}"),
+    for (node, response) in cluster.answers.drain(..) {
+        match response {
+            ClientResponse::Accepted { id, entry } => {
+                writeln!(output, "{node} answers {id}: accepted as {entry}")
+            }
+            ClientResponse::Forwarded { id, to } => {
+                writeln!(output, "{node} answers {id}: forwarded to {to}")
+            }
+            ClientResponse::Rejected { id, why } => writeln!(output, "{node} answers {id}: refused, {why}"),
+            ClientResponse::Transferred { id, to } => writeln!(output, "{node} answers {id}: {to} leads"),
+            ClientResponse::ReadAt { id, index } => writeln!(output, "{node} answers {id}: read at {index}"),
         }?;
     }
     match cluster.violation.as_ref().filter(|_| !broken) {

@@ -1,6 +1,6 @@
 //! Passes inputs to the Raft core, and executes the actions that it returns in the right order.
 
-use raft::{Answer, Bug, Input, NodeId, Now, Output, StateMachine};
+use raft::{Bug, ClientResponse, Input, NodeId, Now, Output, StateMachine};
 use wal::Disk;
 
 use super::Replica;
@@ -54,11 +54,11 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         for entry in out.apply {
             self.apply(&entry, effects);
         }
-        for answer in out.answer {
+        for response in out.answer {
             if let Some(journal) = &mut self.journal {
-                journal.noted.push(Noted::Answered(answer));
+                journal.noted.push(Noted::Responded(response));
             }
-            self.on_answer(answer, effects);
+            self.on_answer(response, effects);
         }
         self.answer_due_reads(effects);
         for timer in out.arm {
@@ -72,20 +72,20 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    fn on_answer(&mut self, answer: Answer, effects: &mut Effects<M::Reply>) {
-        match answer {
-            Answer::Accepted { id, entry } => {
+    fn on_answer(&mut self, response: ClientResponse, effects: &mut Effects<M::Reply>) {
+        match response {
+            ClientResponse::Accepted { id, entry } => {
                 self.waiting.accepted(id, entry);
                 if self.config.bugs.has(Bug::ExecuteBeforeCommit) {
                     self.execute_early(entry.index, effects);
                 }
             }
-            Answer::Forwarded { id, .. } => self.waiting.forwarded(id),
-            Answer::ReadAt { id, index } => self.waiting.read_at(id, index),
-            Answer::Transferred { id, to } => {
+            ClientResponse::Forwarded { id, .. } => self.waiting.forwarded(id),
+            ClientResponse::ReadAt { id, index } => self.waiting.read_at(id, index),
+            ClientResponse::Transferred { id, to } => {
                 self.waiting.transferred(id, Outcome::Leads(to), &mut effects.reply);
             }
-            Answer::Rejected { id, why } => {
+            ClientResponse::Rejected { id, why } => {
                 // If the rejected request was to open this node's session, don't retry it immediately. A node
                 // that is wrong about the leader would retry in a tight loop. Wait for the backoff or a
                 // leader change instead.

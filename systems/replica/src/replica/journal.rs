@@ -38,7 +38,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     pub(super) fn note_input(&mut self, input: &Input) {
         let Some(journal) = &mut self.journal else { return };
         if let Input::Read(reads) = input {
-            journal.noted.push(Noted::Asked(reads.clone()));
+            journal.noted.push(Noted::ReadsSubmitted(reads.clone()));
         }
         if journal.wanted.inputs {
             journal.noted.push(Noted::Given(input.clone()));

@@ -128,7 +128,7 @@ fn search_with<const W: usize>(problem: &Problem<'_>) -> Result<Solution, Stop> 
         // The frontier grew too large. Look for a result that is impossible in every state, and then try a
         // depth-first search, which may need less memory.
         Ok(Swept::TooLarge) | Err(Stop::Budget(Why::OutOfMemory)) if race => {
-            if let Some(op) = reachable::first_impossible_answer(problem)? {
+            if let Some(op) = reachable::first_impossible_result(problem)? {
                 return Ok(no_order(problem, good, op, false));
             }
             let lent = problem.meter.lend(8)?;

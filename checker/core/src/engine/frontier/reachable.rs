@@ -19,7 +19,7 @@ const MAX_TRACKED: usize = 256;
 
 /// Returns the first op whose result is impossible in every reachable state. Returns `None` if there is no
 /// such op, or if there are too many states or classes.
-pub(crate) fn first_impossible_answer(problem: &Problem<'_>) -> Result<Option<u32>, Stop> {
+pub(crate) fn first_impossible_result(problem: &Problem<'_>) -> Result<Option<u32>, Stop> {
     let states = problem.data_type.begin(problem.meter)?;
     let (begin, _) = states.known();
     let mut reach =
@@ -122,7 +122,7 @@ mod tests {
                 let (model, setup) = (&Register, Setup::default());
                 let task = Task { model, spans: &spans, initial: &[None], setup, meter: &meter, turn: 0 };
                 let numbering = Numbering::new(model, &[None], &meter);
-                let found_op = numbered(&task, &numbering, first_impossible_answer);
+                let found_op = numbered(&task, &numbering, first_impossible_result);
                 if let Some(op) = found_op.expect("a minute is enough") {
                     let line = spans[op as usize].end();
                     found.set(found.get() + 1);

@@ -31,7 +31,7 @@ mod unanswered;
 
 use std::sync::Arc;
 
-use history::{Answered, Asked, Operation, Unreadable};
+use history::{Completion, Invocation, Operation, Unreadable};
 use serde_json::{Value, json};
 
 use crate::engine::meter::{Meter, Stop};
@@ -71,18 +71,18 @@ pub enum Ret {
 impl Operation for Op {
     type Ret = Ret;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let (f, value) = match *self {
             Op::Transfer { from, to, amount } => {
                 ("transfer", json!({ "from": from, "to": to, "amount": amount }))
             }
             Op::Read => ("read", Value::Null),
         };
-        Asked { f: f.to_owned(), value }
+        Invocation { f: f.to_owned(), value }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        let Asked { f, value } = asked;
+    fn read_invocation(invocation: &Invocation) -> Result<Op, Unreadable> {
+        let Invocation { f, value } = invocation;
         match f.as_str() {
             "transfer" => transfer(value).ok_or_else(|| {
                 bad(
@@ -98,15 +98,15 @@ impl Operation for Op {
         }
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
+    fn completion(&self, ret: &Ret) -> Completion {
         match ret {
-            Ret::Moved(moved) => Answered { value: self.ask().value, result: Some(json!(moved)) },
-            Ret::Balances(balances) => Answered { value: json!(**balances), result: None },
+            Ret::Moved(moved) => Completion { value: self.invocation().value, result: Some(json!(moved)) },
+            Ret::Balances(balances) => Completion { value: json!(**balances), result: None },
         }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
-        let Answered { value, result } = answered;
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
+        let Completion { value, result } = completion;
         match self {
             Op::Transfer { .. } if !value.is_null() && transfer(value) != Some(*self) => {
                 Err(bad("value", "transfer", "the same as in its invocation, or null", value))
@@ -117,7 +117,9 @@ impl Operation for Op {
                 other => Err(bad("result", "transfer", "true or false", &json!(other))),
             },
             Op::Read => match balances(value) {
-                Some(balances) => fields::answer_in_value("read", answered).map(|()| Ret::Balances(balances)),
+                Some(balances) => {
+                    fields::result_in_value("read", completion).map(|()| Ret::Balances(balances))
+                }
                 None => {
                     Err(bad("value", "read", "the balance of each account, numbered from 0 to 4095", value))
                 }
@@ -125,11 +127,11 @@ impl Operation for Op {
         }
     }
 
-    fn is_impossible(&self, answered: &Answered) -> bool {
+    fn is_impossible(&self, completion: &Completion) -> bool {
         let number_or_null = |balance: &Value| balance.is_number() || balance.is_null();
         *self == Op::Read
-            && fields::answer_in_value("read", answered).is_ok()
-            && match &answered.value {
+            && fields::result_in_value("read", completion).is_ok()
+            && match &completion.value {
                 Value::Array(all) => all.iter().all(number_or_null),
                 Value::Object(all) => all.values().all(number_or_null),
                 _ => false,

@@ -20,7 +20,7 @@ mod bounds;
 mod explain;
 mod sums;
 
-use history::{Answered, Asked, Operation, Unreadable};
+use history::{Completion, Invocation, Operation, Unreadable};
 use serde_json::{Value, json};
 
 use crate::engine::rules::OwnSearch;
@@ -51,42 +51,42 @@ pub enum Ret {
 impl Operation for Op {
     type Ret = Ret;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let (f, value) = match *self {
             Op::Add(delta) => ("add", json!(delta)),
             Op::Read => ("read", Value::Null),
         };
-        Asked { f: f.to_owned(), value }
+        Invocation { f: f.to_owned(), value }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        match asked.f.as_str() {
-            "add" => match asked.value.as_i64() {
+    fn read_invocation(invocation: &Invocation) -> Result<Op, Unreadable> {
+        match invocation.f.as_str() {
+            "add" => match invocation.value.as_i64() {
                 Some(delta) => Ok(Op::Add(delta)),
-                None => Err(bad_value("add", "a whole number", &asked.value)),
+                None => Err(bad_value("add", "a whole number", &invocation.value)),
             },
-            "read" if asked.value.is_null() => Ok(Op::Read),
-            "read" => Err(bad_value("read", "null in its invocation", &asked.value)),
+            "read" if invocation.value.is_null() => Ok(Op::Read),
+            "read" => Err(bad_value("read", "null in its invocation", &invocation.value)),
             other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "add, read" }),
         }
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
+    fn completion(&self, ret: &Ret) -> Completion {
         let value = match *ret {
-            Ret::Added => self.ask().value,
+            Ret::Added => self.invocation().value,
             Ret::Value(sum) => json!(sum),
         };
-        Answered { value, result: None }
+        Completion { value, result: None }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
-        let value = &answered.value;
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
+        let value = &completion.value;
         match self {
-            Op::Add(_) => fields::no_result(self, answered)?,
-            Op::Read => fields::answer_in_value("read", answered)?,
+            Op::Add(_) => fields::no_result(self, completion)?,
+            Op::Read => fields::result_in_value("read", completion)?,
         }
         match self {
-            Op::Add(_) if value.is_null() || *value == self.ask().value => Ok(Ret::Added),
+            Op::Add(_) if value.is_null() || *value == self.invocation().value => Ok(Ret::Added),
             Op::Add(_) => Err(bad_value("add", "the same as in its invocation, or null", value)),
             Op::Read => match value.as_i64() {
                 Some(sum) => Ok(Ret::Value(sum)),

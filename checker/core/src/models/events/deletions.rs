@@ -209,7 +209,7 @@ fn described(state: &State) -> String {
 mod tests {
     use std::sync::Arc;
 
-    use history::{Asked, Attempt, History, Key, Moment, Operation as _, Outcome, Process};
+    use history::{Attempt, History, Invocation, Key, Moment, Operation as _, Outcome, Process};
     use serde_json::json;
 
     use super::super::{ALL, Events, Metadata};
@@ -478,7 +478,7 @@ mod tests {
             ("set-metadata", json!({ "event": 0 })),
             ("delete", json!({ "event": 0, "expected": "any", "final": false })),
         ] {
-            assert!(Op::read_ask(&Asked { f: f.to_owned(), value }).is_err());
+            assert!(Op::read_invocation(&Invocation { f: f.to_owned(), value }).is_err());
         }
     }
 
@@ -491,8 +491,8 @@ mod tests {
             (Op::SetMetadata { event: 6, metadata: KEEP_ONE }, Ret::Appended { revision: 2, position: 7 }),
             (append(9, Expected::Any), Ret::Gone),
         ] {
-            let read = Op::read_ask(&op.ask()).unwrap();
-            assert_eq!((&read, read.read_answer(&op.answer(&ret)).unwrap()), (&op, ret));
+            let read = Op::read_invocation(&op.invocation()).unwrap();
+            assert_eq!((&read, read.read_completion(&op.completion(&ret)).unwrap()), (&op, ret));
         }
     }
 }

@@ -46,7 +46,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use history::{Answered, Asked, History, Key, Operation, Unreadable};
+use history::{Completion, History, Invocation, Key, Operation, Unreadable};
 use serde_json::{Value, json};
 
 use crate::interface::{Audit, Budget, Checker};
@@ -314,7 +314,7 @@ fn seen(value: &Value) -> Result<Arc<Vec<Seen>>, Unreadable> {
 impl Operation for Op {
     type Ret = Ret;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let (f, value) = match self {
             Op::Append { expected, events } => {
                 ("append", json!({ "expected": expected.value(), "events": &events[..] }))
@@ -334,12 +334,12 @@ impl Operation for Op {
                 ("set-metadata", value)
             }
         };
-        Asked { f: f.to_owned(), value }
+        Invocation { f: f.to_owned(), value }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        let value = &asked.value;
-        match asked.f.as_str() {
+    fn read_invocation(invocation: &Invocation) -> Result<Op, Unreadable> {
+        let value = &invocation.value;
+        match invocation.f.as_str() {
             "append" => {
                 let events = value["events"].as_array().filter(|events| !events.is_empty());
                 let events = events.and_then(|events| events.iter().map(Value::as_u64).collect());
@@ -374,41 +374,44 @@ impl Operation for Op {
         }
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
-        let asked = || self.ask().value;
+    fn completion(&self, ret: &Ret) -> Completion {
+        let asked = || self.invocation().value;
         match ret {
             Ret::Appended { revision, position } => {
                 let result = json!({ "revision": revision, "position": position });
-                Answered { value: asked(), result: Some(result) }
+                Completion { value: asked(), result: Some(result) }
             }
             Ret::Changed { position } => {
-                Answered { value: asked(), result: Some(json!({ "position": position })) }
+                Completion { value: asked(), result: Some(json!({ "position": position })) }
             }
-            Ret::Gone => Answered { value: asked(), result: Some(json!({ "deleted": true })) },
-            Ret::Refused { last } => Answered { value: asked(), result: Some(json!({ "last": last })) },
-            Ret::Events(events) => Answered { value: events.iter().map(Seen::value).collect(), result: None },
-            Ret::Followed { events, upto, caught_up } => Answered {
+            Ret::Gone => Completion { value: asked(), result: Some(json!({ "deleted": true })) },
+            Ret::Refused { last } => Completion { value: asked(), result: Some(json!({ "last": last })) },
+            Ret::Events(events) => {
+                Completion { value: events.iter().map(Seen::value).collect(), result: None }
+            }
+            Ret::Followed { events, upto, caught_up } => Completion {
                 value: events.iter().map(Seen::value).collect(),
                 result: Some(json!({ "upto": upto, "caught-up": caught_up })),
             },
         }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
         match self {
             Op::Append { .. } | Op::Delete { .. } | Op::SetMetadata { .. } => {
-                let result = answered.result.as_ref().unwrap_or(&Value::Null);
-                fields::same_argument(self, answered)?;
+                let result = completion.result.as_ref().unwrap_or(&Value::Null);
+                fields::same_argument(self, completion)?;
                 let like = r#"like {"revision":4,"position":19} or {"last":3}"#;
-                outcome_of_change(self, result).ok_or_else(|| bad("result", &self.ask().f, like, result))
+                outcome_of_change(self, result)
+                    .ok_or_else(|| bad("result", &self.invocation().f, like, result))
             }
             Op::Read { .. } => {
-                fields::answer_in_value("read", answered)?;
-                seen(&answered.value).map(Ret::Events)
+                fields::result_in_value("read", completion)?;
+                seen(&completion.value).map(Ret::Events)
             }
             Op::Follow { .. } => {
-                let events = seen(&answered.value)?;
-                let result = answered.result.as_ref().unwrap_or(&Value::Null);
+                let events = seen(&completion.value)?;
+                let result = completion.result.as_ref().unwrap_or(&Value::Null);
                 let is_clear = (result["upto"].is_null() || result["upto"].is_u64())
                     && !fields::is_misspelt(result, &["upto", "caught-up"]);
                 let caught_up = result["caught-up"].as_bool().filter(|_| is_clear);

@@ -19,7 +19,7 @@ mod explain;
 
 use std::sync::{Arc, OnceLock};
 
-use history::{Answered, Asked, Attempt, History, Line, Operation, Unreadable};
+use history::{Attempt, Completion, History, Invocation, Line, Operation, Unreadable};
 use serde_json::{Value, json};
 
 use crate::assessment::Assessment;
@@ -55,49 +55,49 @@ pub enum Ret {
 impl Operation for Op {
     type Ret = Ret;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let (f, value) = match self {
             Op::Get => ("get", Value::Null),
             Op::Put(text) => ("put", json!(**text)),
             Op::Append(text) => ("append", json!(**text)),
         };
-        Asked { f: f.to_owned(), value }
+        Invocation { f: f.to_owned(), value }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        let text = || match asked.value.as_str() {
+    fn read_invocation(invocation: &Invocation) -> Result<Op, Unreadable> {
+        let text = || match invocation.value.as_str() {
             Some(text) => Ok(text.into()),
-            None => Err(bad_value(&asked.f, "a text", &asked.value)),
+            None => Err(bad_value(&invocation.f, "a text", &invocation.value)),
         };
-        match asked.f.as_str() {
-            "get" if asked.value.is_null() => Ok(Op::Get),
-            "get" => Err(bad_value("get", "null in its invocation", &asked.value)),
+        match invocation.f.as_str() {
+            "get" if invocation.value.is_null() => Ok(Op::Get),
+            "get" => Err(bad_value("get", "null in its invocation", &invocation.value)),
             "put" => Ok(Op::Put(text()?)),
             "append" => Ok(Op::Append(text()?)),
             other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "get, put, append" }),
         }
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
+    fn completion(&self, ret: &Ret) -> Completion {
         let value = match ret {
             Ret::Value(text) => json!(**text),
-            Ret::Done => self.ask().value,
+            Ret::Done => self.invocation().value,
         };
-        Answered { value, result: None }
+        Completion { value, result: None }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
-        let value = &answered.value;
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
+        let value = &completion.value;
         match self {
             Op::Get => match value.as_str() {
-                Some(text) => fields::answer_in_value("get", answered).map(|()| Ret::Value(text.into())),
+                Some(text) => fields::result_in_value("get", completion).map(|()| Ret::Value(text.into())),
                 None => Err(bad_value("get", "a text", value)),
             },
-            _ if !value.is_null() && *value != self.ask().value => {
-                Err(bad_value(&self.ask().f, "the same as in its invocation, or null", value))
+            _ if !value.is_null() && *value != self.invocation().value => {
+                Err(bad_value(&self.invocation().f, "the same as in its invocation, or null", value))
             }
-            Op::Put(_) => fields::no_result(self, answered).map(|()| Ret::Done),
-            Op::Append(_) => fields::no_result(self, answered).map(|()| Ret::Done),
+            Op::Put(_) => fields::no_result(self, completion).map(|()| Ret::Done),
+            Op::Append(_) => fields::no_result(self, completion).map(|()| Ret::Done),
         }
     }
 

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use clocks::{Clocks, LeaseTimes};
 use fencing::Fencing;
-use history::{Answered, Asked, Attempt, History, Key, Operation, Unreadable};
+use history::{Attempt, Completion, History, Invocation, Key, Operation, Unreadable};
 use serde_json::Value;
 use turns::{LockEvent, Order, turns};
 
@@ -78,22 +78,24 @@ impl Ret {
 impl Operation for Op {
     type Ret = Ret;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let (f, number) = match *self {
             Op::Acquire(hold) => ("acquire", hold),
             Op::Release(hold) => ("release", hold),
             Op::Write(token) => ("write", token),
         };
-        Asked { f: f.to_owned(), value: if number == 0 { Value::Null } else { number.into() } }
+        Invocation { f: f.to_owned(), value: if number == 0 { Value::Null } else { number.into() } }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
+    fn read_invocation(invocation: &Invocation) -> Result<Op, Unreadable> {
         // Ignore a string value, such as a request ID, on an acquire or release. A write rejects strings,
         // because its value is its fencing token.
-        let is_ignored = asked.value.is_null() || (asked.value.is_string() && asked.f != "write");
-        let hold = if is_ignored { Some(0) } else { asked.value.as_u64() };
-        let hold = hold.ok_or_else(|| bad_value(&asked.f, "the number of the hold, or null", &asked.value));
-        match asked.f.as_str() {
+        let is_ignored =
+            invocation.value.is_null() || (invocation.value.is_string() && invocation.f != "write");
+        let hold = if is_ignored { Some(0) } else { invocation.value.as_u64() };
+        let hold = hold
+            .ok_or_else(|| bad_value(&invocation.f, "the number of the hold, or null", &invocation.value));
+        match invocation.f.as_str() {
             "acquire" => hold.map(Op::Acquire),
             "release" => hold.map(Op::Release),
             "write" => hold.map(Op::Write),
@@ -101,36 +103,36 @@ impl Operation for Op {
         }
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
+    fn completion(&self, ret: &Ret) -> Completion {
         let result = match *ret {
             Ret::Done => None,
             Ret::Refused => Some(Value::Bool(false)),
             Ret::Token(token) => Some(token.into()),
         };
-        Answered { value: self.ask().value, result }
+        Completion { value: self.invocation().value, result }
     }
 
     /// Ignores extra data, such as a lease, in the `value` of an acquire or a release.
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
-        if answered.value == Value::Bool(false) {
-            return match &answered.result {
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
+        if completion.value == Value::Bool(false) {
+            return match &completion.result {
                 None | Some(Value::Null | Value::Bool(false)) => Ok(Ret::Refused),
                 Some(result) => {
-                    Err(bad("result", &self.ask().f, "false like its value, or left out", result))
+                    Err(bad("result", &self.invocation().f, "false like its value, or left out", result))
                 }
             };
         }
-        if matches!(self, Op::Write(_)) && answered.value != true {
-            fields::same_argument(self, answered)?;
+        if matches!(self, Op::Write(_)) && completion.value != true {
+            fields::same_argument(self, completion)?;
         }
-        match (self, &answered.result) {
+        match (self, &completion.result) {
             (_, None) | (Op::Release(_) | Op::Write(_), Some(Value::Null)) => Ok(Ret::Done),
             (_, Some(Value::Bool(done))) => Ok(Ret::of(*done)),
             (Op::Acquire(_), Some(result)) => match result.as_u64() {
                 Some(token @ 1..) => Ok(Ret::Token(token)),
                 _ => Err(bad("result", "acquire", "true, false or the number of the holder, from 1", result)),
             },
-            (_, Some(result)) => Err(bad("result", &self.ask().f, "true or false", result)),
+            (_, Some(result)) => Err(bad("result", &self.invocation().f, "true or false", result)),
         }
     }
 
@@ -387,7 +389,7 @@ mod tests {
 
     #[test]
     fn unclear_responses_are_rejected() {
-        let read = |value: Value, result| Op::Acquire(0).read_answer(&Answered { value, result });
+        let read = |value: Value, result| Op::Acquire(0).read_completion(&Completion { value, result });
         assert_eq!(read(Value::Null, Some(7.into())), Ok(Ret::Token(7)));
         assert_eq!(read(7.into(), None), Ok(Ret::Done));
         assert_eq!(read(false.into(), None), Ok(Ret::Refused));

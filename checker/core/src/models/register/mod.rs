@@ -19,7 +19,7 @@ mod explain;
 mod precheck;
 mod unanswered;
 
-use history::{Answered, Asked, Operation, Unreadable};
+use history::{Completion, Invocation, Operation, Unreadable};
 use serde_json::{Value, json};
 
 use crate::engine::rules;
@@ -60,43 +60,47 @@ pub enum Ret {
 impl Operation for Op {
     type Ret = Ret;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let (f, value) = match *self {
             Op::Read => ("read", Value::Null),
             Op::Write(value) => ("write", interned::value(value)),
             Op::Cas { from, to } => ("cas", json!([interned::value(from), interned::value(to)])),
         };
-        Asked { f: f.to_owned(), value }
+        Invocation { f: f.to_owned(), value }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        match asked.f.as_str() {
-            "read" if asked.value.is_null() => Ok(Op::Read),
-            "read" => Err(bad("value", "read", "null in its invocation", &asked.value)),
-            "write" => match interned::number(&asked.value) {
+    fn read_invocation(invocation: &Invocation) -> Result<Op, Unreadable> {
+        match invocation.f.as_str() {
+            "read" if invocation.value.is_null() => Ok(Op::Read),
+            "read" => Err(bad("value", "read", "null in its invocation", &invocation.value)),
+            "write" => match interned::number(&invocation.value) {
                 Some(value) => Ok(Op::Write(value)),
-                None => Err(bad("value", "write", ONE_VALUE, &asked.value)),
+                None => Err(bad("value", "write", ONE_VALUE, &invocation.value)),
             },
-            "cas" => match pair(&asked.value) {
+            "cas" => match pair(&invocation.value) {
                 Some((from, to)) => Ok(Op::Cas { from, to }),
-                None => Err(bad("value", "cas", "two values, [from, to]", &asked.value)),
+                None => Err(bad("value", "cas", "two values, [from, to]", &invocation.value)),
             },
             other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "read, write, cas" }),
         }
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
+    fn completion(&self, ret: &Ret) -> Completion {
         match *ret {
-            Ret::Value(value) => Answered { value: value.map_or(Value::Null, interned::value), result: None },
-            Ret::Written => Answered { value: self.ask().value, result: None },
-            Ret::Swapped(swapped) => Answered { value: self.ask().value, result: Some(json!(swapped)) },
+            Ret::Value(value) => {
+                Completion { value: value.map_or(Value::Null, interned::value), result: None }
+            }
+            Ret::Written => Completion { value: self.invocation().value, result: None },
+            Ret::Swapped(swapped) => {
+                Completion { value: self.invocation().value, result: Some(json!(swapped)) }
+            }
         }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
-        let Answered { value, result } = answered;
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
+        let Completion { value, result } = completion;
         if *self == Op::Read {
-            fields::answer_in_value("read", answered)?;
+            fields::result_in_value("read", completion)?;
         }
         match self {
             Op::Read if value.is_null() => Ok(Ret::Value(None)),
@@ -105,9 +109,9 @@ impl Operation for Op {
                 None => Err(bad("value", "read", ONE_VALUE, value)),
             },
             _ if !self.repeats(value) => {
-                Err(bad("value", &self.ask().f, "the same as in its invocation, or null", value))
+                Err(bad("value", &self.invocation().f, "the same as in its invocation, or null", value))
             }
-            Op::Write(_) => fields::no_result(self, answered).map(|()| Ret::Written),
+            Op::Write(_) => fields::no_result(self, completion).map(|()| Ret::Written),
             Op::Cas { .. } => match result {
                 Some(Value::Bool(swapped)) => Ok(Ret::Swapped(*swapped)),
                 None | Some(Value::Null) => Ok(Ret::Swapped(true)),

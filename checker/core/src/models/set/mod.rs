@@ -25,7 +25,7 @@ mod precheck;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use history::{Answered, Asked, Operation, Unreadable};
+use history::{Completion, Invocation, Operation, Unreadable};
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 
@@ -59,39 +59,39 @@ pub enum Ret {
 impl Operation for Op {
     type Ret = Ret;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let (f, value) = match *self {
             Op::Add(value) => ("add", interned::value(value)),
             Op::Read => ("read", Value::Null),
         };
-        Asked { f: f.to_owned(), value }
+        Invocation { f: f.to_owned(), value }
     }
 
-    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        match asked.f.as_str() {
-            "add" => match interned::number(&asked.value) {
+    fn read_invocation(invocation: &Invocation) -> Result<Op, Unreadable> {
+        match invocation.f.as_str() {
+            "add" => match interned::number(&invocation.value) {
                 Some(value) => Ok(Op::Add(value)),
-                None => Err(bad_value("add", "one value, such as 7 or \"a\"", &asked.value)),
+                None => Err(bad_value("add", "one value, such as 7 or \"a\"", &invocation.value)),
             },
-            "read" if asked.value.is_null() => Ok(Op::Read),
-            "read" => Err(bad_value("read", "null in its invocation", &asked.value)),
+            "read" if invocation.value.is_null() => Ok(Op::Read),
+            "read" => Err(bad_value("read", "null in its invocation", &invocation.value)),
             other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "add, read" }),
         }
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
+    fn completion(&self, ret: &Ret) -> Completion {
         let value = match ret {
-            Ret::Added => self.ask().value,
+            Ret::Added => self.invocation().value,
             Ret::Elements(elements) => elements.iter().copied().map(listed).map(interned::value).collect(),
         };
-        Answered { value, result: None }
+        Completion { value, result: None }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
-        let value = &answered.value;
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
+        let value = &completion.value;
         match self {
-            Op::Add(_) => fields::no_result(self, answered)?,
-            Op::Read => fields::answer_in_value("read", answered)?,
+            Op::Add(_) => fields::no_result(self, completion)?,
+            Op::Read => fields::result_in_value("read", completion)?,
         }
         match self {
             Op::Add(asked) if value.is_null() || interned::number(value) == Some(*asked) => Ok(Ret::Added),
@@ -103,14 +103,14 @@ impl Operation for Op {
         }
     }
 
-    fn is_impossible(&self, answered: &Answered) -> bool {
-        *self == Op::Read && is_list(&answered.value) && fields::answer_in_value("read", answered).is_ok()
+    fn is_impossible(&self, completion: &Completion) -> bool {
+        *self == Op::Read && is_list(&completion.value) && fields::result_in_value("read", completion).is_ok()
     }
 
     /// Represents a duplicate as a distinct element that no op can have added, which makes the read invalid.
-    fn read_impossible(&self, answered: &Answered) -> Option<Ret> {
+    fn read_impossible(&self, completion: &Completion) -> Option<Ret> {
         let mut elements = BTreeSet::new();
-        for value in answered.value.as_array().filter(|_| self.is_impossible(answered))? {
+        for value in completion.value.as_array().filter(|_| self.is_impossible(completion))? {
             let number = interned::number(value)?;
             if !elements.insert(number) {
                 elements.insert(interned::again(number));
@@ -457,10 +457,10 @@ mod tests {
 
     #[test]
     fn value_that_is_listed_twice_is_a_contradiction() {
-        let answered = Answered { value: json!([1, 2, 1]), result: None };
-        assert!(Op::Read.read_answer(&answered).is_err() && Op::Read.is_impossible(&answered));
-        let ret = Op::Read.read_impossible(&answered).unwrap();
-        assert_eq!(Op::Read.answer(&ret), answered);
+        let completion = Completion { value: json!([1, 2, 1]), result: None };
+        assert!(Op::Read.read_completion(&completion).is_err() && Op::Read.is_impossible(&completion));
+        let ret = Op::Read.read_impossible(&completion).unwrap();
+        assert_eq!(Op::Read.completion(&ret), completion);
         for adds in ["0 add 1\n0 ! 1\n0 add 2\n0 ! 2", "0 add 1\n0 ! 1\n0 add 1\n0 ?\n2 add 2\n2 ?"] {
             let mut history = history::<Op>(&format!("{adds}\n1 read\n1 ! [1,2]"));
             history.attempts.last_mut().unwrap().outcome = history::Outcome::Ok(ret.clone());

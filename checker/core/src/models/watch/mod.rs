@@ -24,7 +24,7 @@ mod claims;
 #[cfg(test)]
 mod tests;
 
-use history::{Answered, Asked, History, Operation, Unreadable};
+use history::{Completion, History, Invocation, Operation, Unreadable};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -107,16 +107,16 @@ pub enum Ret {
 impl Operation for Op {
     type Ret = Ret;
 
-    fn ask(&self) -> Asked {
+    fn invocation(&self) -> Invocation {
         let (f, value) = match self {
             Op::Change(change) => ("change", json!(change)),
             Op::Watch(from) => ("watch", json!(from)),
             Op::Compact(revision) => ("compact", json!(revision)),
         };
-        Asked { f: f.to_owned(), value }
+        Invocation { f: f.to_owned(), value }
     }
 
-    fn read_ask(Asked { f, value }: &Asked) -> Result<Op, Unreadable> {
+    fn read_invocation(Invocation { f, value }: &Invocation) -> Result<Op, Unreadable> {
         let (op, expected) = match f.as_str() {
             "change" => {
                 (Change::deserialize(value).map(Op::Change), "an object with put, value and perhaps delete")
@@ -131,13 +131,13 @@ impl Operation for Op {
         op.ok_or_else(|| bad_value(f, expected, value))
     }
 
-    fn answer(&self, ret: &Ret) -> Answered {
-        Answered { value: self.ask().value, result: (*ret != Ret::Done).then(|| json!(ret)) }
+    fn completion(&self, ret: &Ret) -> Completion {
+        Completion { value: self.invocation().value, result: (*ret != Ret::Done).then(|| json!(ret)) }
     }
 
-    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
-        let result = answered.result.as_ref().unwrap_or(&Value::Null);
-        fields::same_argument(self, answered)?;
+    fn read_completion(&self, completion: &Completion) -> Result<Ret, Unreadable> {
+        let result = completion.result.as_ref().unwrap_or(&Value::Null);
+        fields::same_argument(self, completion)?;
         let is_unclear = match self {
             Op::Change(_) => fields::is_misspelt(result, &["revision", "deleted"]),
             Op::Watch(_) => {
@@ -147,7 +147,7 @@ impl Operation for Op {
             Op::Compact(_) => false,
         };
         match (self, Ret::deserialize(result).ok().filter(|_| !is_unclear)) {
-            (Op::Compact(_), _) => fields::no_result(self, answered).map(|()| Ret::Done),
+            (Op::Compact(_), _) => fields::no_result(self, completion).map(|()| Ret::Done),
             (Op::Change(_), Some(ret @ Ret::Changed { .. }))
             | (Op::Watch(_), Some(ret @ (Ret::Received(_) | Ret::Compacted { .. }))) => Ok(ret),
             (Op::Change(_), _) => Err(bad("result", "change", "an object with revision and deleted", result)),

@@ -27,9 +27,10 @@ fn history(watches: &[(u64, Value)], last_change: Option<u64>) -> History<Op, Re
     ];
     let watches = watches.iter().map(|(from, result)| {
         let op = Op::Watch(Some(*from));
-        let ret = op.read_answer(&Answered { value: Value::Null, result: Some(result.clone()) }).unwrap();
+        let ret =
+            op.read_completion(&Completion { value: Value::Null, result: Some(result.clone()) }).unwrap();
         assert_eq!(
-            (Op::read_ask(&op.ask()), op.read_answer(&op.answer(&ret))),
+            (Op::read_invocation(&op.invocation()), op.read_completion(&op.completion(&ret))),
             (Ok(op.clone()), Ok(ret.clone()))
         );
         (op, Kind::Ok(ret))

@@ -97,12 +97,12 @@ const POPS: &str = r#"[[0,"enqueue",null,1,{}],[0,"enqueue",null,2,{}],[1,"deque
 /// on both lines.
 fn ops_of(sample: &str) -> Vec<[Value; 2]> {
     let ops: Vec<(u64, String, Value, Value, Value)> = serde_json::from_str(sample).unwrap();
-    let lines = |(process, f, key, value, answer): (u64, String, Value, Value, Value)| {
+    let lines = |(process, f, key, value, response): (u64, String, Value, Value, Value)| {
         let mut invoke = json!({ "process": process, "type": "invoke", "f": f, "key": key, "value": value });
         let mut ok = invoke.clone();
         ok["type"] = "ok".into();
         ok["node"] = format!("n{}", process + 1).into();
-        for (name, field) in answer.as_object().unwrap() {
+        for (name, field) in response.as_object().unwrap() {
             ok[name] = field.clone();
             if name.ends_with('?') {
                 invoke[name] = field.clone();
@@ -146,8 +146,8 @@ fn variant(sample: &str, rng: &mut StdRng) -> String {
         }
         _ => {
             let fields = ["value", "result", "offset", "confirmed", "redelivered"];
-            let answer = ops[one][1].as_object_mut().unwrap();
-            answer
+            let response = ops[one][1].as_object_mut().unwrap();
+            response
                 .iter_mut()
                 .filter(|(name, _)| fields.contains(&name.as_str()))
                 .for_each(|(_, field)| mutate(field, rng));

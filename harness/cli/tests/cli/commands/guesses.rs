@@ -7,9 +7,9 @@ use super::brokers::{assert_checks, check};
 fn timed(ops: &[&str], time: impl Fn(u32) -> String) -> Vec<u8> {
     let lines = ops.iter().zip(0..).flat_map(|(op, number)| {
         let (op, fields) = op.split_once(" | ").unwrap_or((op, ""));
-        let (asked, answer) = op.split_once(" -> ").unwrap();
+        let (asked, response) = op.split_once(" -> ").unwrap();
         let [process, f, argument] = asked.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{op}") };
-        [("invoke", argument, 2 * number), ("ok", answer, 2 * number + 1)].map(|(kind, value, line)| {
+        [("invoke", argument, 2 * number), ("ok", response, 2 * number + 1)].map(|(kind, value, line)| {
             format!(
                 "{{:time {} :process {process} :type :{kind} :f :{f} :value {value} {fields}}}\n",
                 time(line)

@@ -158,9 +158,9 @@ fn time_unit_is_required_if_it_affects_the_verdict() {
     // op.
     let history = |times: [&str; 6], seen: u32| {
         let ops = [("write", "1", 1), ("write", "2", 2), ("read", "null", seen)];
-        let lines = ops
-            .into_iter()
-            .flat_map(|(f, asked, answer)| [("invoke", f, asked.to_owned()), ("ok", f, answer.to_string())]);
+        let lines = ops.into_iter().flat_map(|(f, asked, response)| {
+            [("invoke", f, asked.to_owned()), ("ok", f, response.to_string())]
+        });
         let lines = lines.zip(times).map(|((kind, f, value), time)| {
             format!("{{\"process\":0,\"type\":\"{kind}\",\"f\":\"{f}\",\"value\":{value},\"time\":{time}}}\n")
         });

@@ -26,7 +26,7 @@ fn histories(text: &str) -> Vec<Vec<Vec<Value>>> {
     let null = Value::Null;
     let ok = json!({});
     let answered = |f, value: Value| op(f, key, &null, &json!({ "value": value }));
-    let txn = |asked: Value, answer: Value| op("txn", None, &asked, &json!({ "value": answer }));
+    let txn = |asked: Value, response: Value| op("txn", None, &asked, &json!({ "value": response }));
     let both = json!([["append", text, 1], ["append", "y", 1]]);
     let events = json!({ "from": 2, "events": [[2, text, 8]] });
     let mut all = vec![

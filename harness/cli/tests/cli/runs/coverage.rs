@@ -16,9 +16,9 @@ invariant = [{ name = "holds", command = ["echo", '{"verdict":"valid"}'] }]
 fault.idle = { begin = ["true"], heal = ["true"] }
 "#;
 
-/// Creates a system whose first op succeeds. Later ops cycle through the responses in `answers`.
-fn answering(answers: &[&str]) -> TempDir {
-    let later: Vec<String> = answers.iter().map(|answer| format!("echo '{answer}'")).collect();
+/// Creates a system whose first op succeeds. Later ops cycle through the responses in `responses`.
+fn answering(responses: &[&str]) -> TempDir {
+    let later: Vec<String> = responses.iter().map(|response| format!("echo '{response}'")).collect();
     let first = r#"test -e started || { read op; touch started; echo '{"type":"ok"}'; }"#;
     let client = format!("{first}\nwhile read op; do {}; done\n", later.join("; read op; "));
     test_dir(&[("system.toml", SYSTEM), ("client.sh", &client)])
@@ -77,8 +77,8 @@ fn service_that_is_sold_out_is_valid() {
 #[ignore = "night: real run"]
 fn check_in_a_client_decides_the_verdict() {
     for verdict in ["invalid", "unknown"] {
-        let answer = format!(r#"{{"type":"info","verdict":"{verdict}","error":"overdrawn"}}"#);
-        let run = run(&answering(&[r#"{"type":"ok"}"#, &answer]), SHORT_RUN);
+        let response = format!(r#"{{"type":"info","verdict":"{verdict}","error":"overdrawn"}}"#);
+        let run = run(&answering(&[r#"{"type":"ok"}"#, &response]), SHORT_RUN);
         run.assert_verdict(verdict);
         assert!(run.reason().ends_with("overdrawn"), "{run}");
     }

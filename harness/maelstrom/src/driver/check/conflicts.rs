@@ -107,7 +107,7 @@ fn unexplained_conflicts<'a>(
 #[cfg(test)]
 mod tests {
     use checker::Budget;
-    use history::Asked;
+    use history::Invocation;
 
     use super::super::progress::tests::{Reply, recorded};
     use super::*;
@@ -117,9 +117,10 @@ mod tests {
 
     /// Builds a record in which n0 and n1 take turns of 10 s. Every op succeeds at n0, and `at_n1` chooses
     /// the outcomes at n1.
-    fn two_nodes(workload: Workload, at_n1: impl Fn(u64, &Asked) -> Reply) -> (Settings, Record) {
+    fn two_nodes(workload: Workload, at_n1: impl Fn(u64, &Invocation) -> Reply) -> (Settings, Record) {
         let node_at = |time: u64| NodeId(u16::from(time % (20 * SECOND) >= 10 * SECOND));
-        let reply = |time, op: &Asked| if node_at(time) == NodeId(1) { at_n1(time, op) } else { Reply::Ok };
+        let reply =
+            |time, op: &Invocation| if node_at(time) == NodeId(1) { at_n1(time, op) } else { Reply::Ok };
         let (settings, mut record) = recorded(workload, reply);
         for op in &mut record.history.attempts {
             op.node = Some(node_at(op.invoked.time));
@@ -127,7 +128,7 @@ mod tests {
         (settings, record)
     }
 
-    fn rejecting_writes(code: i64) -> impl Fn(u64, &Asked) -> Reply {
+    fn rejecting_writes(code: i64) -> impl Fn(u64, &Invocation) -> Reply {
         move |_, op| if is_write(op) { Reply::Error(code) } else { Reply::Ok }
     }
 
@@ -184,8 +185,9 @@ mod tests {
 
     #[test]
     fn node_that_stops_accepting_writes_is_a_doubt() {
-        let reply =
-            |time, op: &Asked| if time >= 20 * SECOND && is_write(op) { Reply::Error(30) } else { Reply::Ok };
+        let reply = |time, op: &Invocation| {
+            if time >= 20 * SECOND && is_write(op) { Reply::Error(30) } else { Reply::Ok }
+        };
         let (_, record) = two_nodes(Workload::TxnListAppend, reply);
         let why = doubt(&record).unwrap();
         assert!(why.starts_with("no write succeeded at n1 after second 19."), "{why}");
@@ -194,7 +196,7 @@ mod tests {
     #[test]
     fn node_that_recovers_from_conflicts_is_not_a_doubt() {
         // n1 has conflicts in its first turn, and accepts writes until it becomes a follower in its last.
-        let reply = |time, op: &Asked| match time / SECOND {
+        let reply = |time, op: &Invocation| match time / SECOND {
             ..20 if is_write(op) => Reply::Error(30),
             70.. if is_write(op) => Reply::Error(11),
             _ => Reply::Ok,

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use history::{Asked, Outcome};
+use history::{Invocation, Outcome};
 
 use super::most_common_failure;
 use super::typed::PlainAttempt;
@@ -50,20 +50,20 @@ pub(crate) struct Stall {
 }
 
 /// True if the op may modify data.
-pub(crate) fn is_write(asked: &Asked) -> bool {
-    match asked.f.as_str() {
+pub(crate) fn is_write(invocation: &Invocation) -> bool {
+    match invocation.f.as_str() {
         "broadcast" | "add" | "write" | "cas" | "send" => true,
-        "txn" => asked.value.as_array().into_iter().flatten().any(|step| step[0] != "r"),
+        "txn" => invocation.value.as_array().into_iter().flatten().any(|step| step[0] != "r"),
         _ => false,
     }
 }
 
 /// Returns the label under which an op's progress is tracked. Returns `None` for the `kafka` ops `assign` and
 /// `crash`, which only manage clients.
-pub(crate) fn kind_of(asked: &Asked) -> Option<String> {
-    match asked.f.as_str() {
+pub(crate) fn kind_of(invocation: &Invocation) -> Option<String> {
+    match invocation.f.as_str() {
         "assign" | "crash" => None,
-        "txn" if is_write(asked) => Some("`txn` with a write".to_owned()),
+        "txn" if is_write(invocation) => Some("`txn` with a write".to_owned()),
         "txn" => Some("read-only `txn`".to_owned()),
         f => Some(format!("`{f}`")),
     }
@@ -72,11 +72,11 @@ pub(crate) fn kind_of(asked: &Asked) -> Option<String> {
 /// True if an op succeeded, if a `read` or `cas` failed with error 20 (key absent), or if a `cas` failed with
 /// error 22 (value differs). A transaction conflict doesn't count, because progress requires some transaction
 /// to commit.
-pub(crate) fn is_served<R>(asked: &Asked, outcome: &Outcome<R>, error_code: Option<i64>) -> bool {
+pub(crate) fn is_served<R>(invocation: &Invocation, outcome: &Outcome<R>, error_code: Option<i64>) -> bool {
     match outcome {
         Outcome::Ok(_) => true,
         Outcome::Fail(_) => {
-            matches!((asked.f.as_str(), error_code), ("read", Some(20)) | ("cas", Some(20 | 22)))
+            matches!((invocation.f.as_str(), error_code), ("read", Some(20)) | ("cas", Some(20 | 22)))
         }
         Outcome::Info(_) => false,
     }
@@ -178,7 +178,7 @@ impl Unserved<'_> {
 #[cfg(test)]
 pub(super) mod tests {
     use checker::Budget;
-    use history::{Answered, Kind, Line, Observation, Pairing, Plain, Process};
+    use history::{Completion, Kind, Line, Observation, Pairing, Plain, Process};
     use strum::VariantNames as _;
 
     use super::*;
@@ -200,7 +200,10 @@ pub(super) mod tests {
     }
 
     /// Builds a record of sequential ops. `reply` chooses each op's outcome from its time and request.
-    pub(crate) fn recorded(workload: Workload, reply: impl Fn(u64, &Asked) -> Reply) -> (Settings, Record) {
+    pub(crate) fn recorded(
+        workload: Workload,
+        reply: impl Fn(u64, &Invocation) -> Reply,
+    ) -> (Settings, Record) {
         let mut settings = Settings::new(workload, 1);
         settings.needs_progress = true;
         let mut generator = Generator::new(&settings);
@@ -210,7 +213,7 @@ pub(super) mod tests {
             let time = number * GAP;
             let op = generator.next(time, 0, Process(0), &Ends::default());
             let outcome = match reply(time, &op.asked) {
-                Reply::Ok => Outcome::Ok(Answered { value: op.asked.value.clone(), result: None }),
+                Reply::Ok => Outcome::Ok(Completion { value: op.asked.value.clone(), result: None }),
                 Reply::Error(code) => {
                     error_codes.insert(2 * number, code);
                     rpc::failed(workload, &op, Some(code), rpc::describe_error(Some(code), ""))
@@ -244,7 +247,7 @@ pub(super) mod tests {
         (settings, record)
     }
 
-    fn is_stuck(workload: Workload, reply: impl Fn(u64, &Asked) -> Reply) -> bool {
+    fn is_stuck(workload: Workload, reply: impl Fn(u64, &Invocation) -> Reply) -> bool {
         let (settings, record) = recorded(workload, reply);
         stall(&settings, &record).is_some_and(|stall| stall.is_stuck)
     }
@@ -271,7 +274,7 @@ pub(super) mod tests {
             workloads().filter(|workload| ![Workload::Echo, Workload::UniqueIds].contains(workload))
         {
             for from in [0, 10 * SECOND] {
-                let reply = |time, op: &Asked| {
+                let reply = |time, op: &Invocation| {
                     if time >= from && is_write(op) { Reply::Error(11) } else { Reply::Ok }
                 };
                 assert!(is_stuck(workload, reply), "{workload}");
@@ -292,13 +295,13 @@ pub(super) mod tests {
 
     #[test]
     fn data_dependent_errors_count_as_progress() {
-        let rejecting = |_, op: &Asked| match op.f.as_str() {
+        let rejecting = |_, op: &Invocation| match op.f.as_str() {
             "read" => Reply::Error(20),
             "cas" => Reply::Error(22),
             _ => Reply::Ok,
         };
         assert!(!is_stuck(Workload::LinKv, rejecting));
-        let conflicts = |time, _: &Asked| if time % SECOND == 0 { Reply::Ok } else { Reply::Error(30) };
+        let conflicts = |time, _: &Invocation| if time % SECOND == 0 { Reply::Ok } else { Reply::Error(30) };
         assert!(!is_stuck(Workload::TxnListAppend, conflicts));
     }
 
@@ -384,7 +387,7 @@ pub(super) mod tests {
 
     #[test]
     fn symptom_that_affected_the_most_ops_comes_first() {
-        let reply = |time, _: &Asked| match time / SECOND {
+        let reply = |time, _: &Invocation| match time / SECOND {
             ..10 => Reply::Ok,
             10..79 => Reply::Error(11),
             _ => Reply::None,

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use checker::Budget;
-use history::{Answered, History, Outcome};
+use history::{Completion, History, Outcome};
 use serde_json::Value;
 use transactions::{Check, Level};
 
@@ -137,8 +137,10 @@ fn without_empty_reads(attempt: &PlainAttempt) -> Option<Cow<'_, PlainAttempt>> 
 fn with_errors_as_results<'a>(attempt: &'a PlainAttempt, error_codes: &ErrorCodes) -> Cow<'a, PlainAttempt> {
     let code = error_codes.get(&attempt.invoked.index).copied();
     let answered = match (attempt.op.0.f.as_str(), code) {
-        ("read", Some(20)) => Answered { value: Value::Null, result: None },
-        ("cas", Some(20 | 22)) => Answered { value: attempt.op.0.value.clone(), result: Some(false.into()) },
+        ("read", Some(20)) => Completion { value: Value::Null, result: None },
+        ("cas", Some(20 | 22)) => {
+            Completion { value: attempt.op.0.value.clone(), result: Some(false.into()) }
+        }
         _ => return Cow::Borrowed(attempt),
     };
     Cow::Owned(PlainAttempt { outcome: Outcome::Ok(answered), ..attempt.clone() })
@@ -202,7 +204,7 @@ impl Registers {
         };
         let mut weaker = attempt.clone();
         weaker.op.0.value = kept(asked);
-        weaker.outcome = Outcome::Ok(Answered { value: kept(answered), result: None });
+        weaker.outcome = Outcome::Ok(Completion { value: kept(answered), result: None });
         Cow::Owned(weaker)
     }
 }

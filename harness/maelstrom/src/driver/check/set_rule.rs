@@ -132,7 +132,7 @@ fn follow(history: &PlainHistory) -> Vec<Element<'_>> {
 
 #[cfg(test)]
 mod tests {
-    use history::{Answered, Kind, Line, Observation, Pairing, Plain, Process};
+    use history::{Completion, Kind, Line, Observation, Pairing, Plain, Process};
     use rand::RngExt as _;
 
     use super::*;
@@ -153,7 +153,7 @@ mod tests {
                 let value = if rng.random() { vec![7] } else { Vec::new() }.into();
                 (
                     open.swap_remove(rng.random_range(0..open.len())),
-                    Kind::Ok(Answered { value, result: None }),
+                    Kind::Ok(Completion { value, result: None }),
                 )
             };
             let time = index * MILLISECOND;

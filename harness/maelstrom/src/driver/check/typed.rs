@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 
 use checker::{Assessment, Budget, By, Checker, Witness, proof};
-use history::{Answered, Asked, Attempt, History, Operation, Outcome, Plain};
+use history::{Attempt, Completion, History, Invocation, Operation, Outcome, Plain};
 use workload::registry::{self, Choice, Definition, Visitor};
 
 use super::Verdict;
 use crate::driver::json::quoted;
 use crate::driver::record::{Finding, PlainHistory};
 
-pub(super) type PlainAttempt = Attempt<Plain, Answered>;
+pub(super) type PlainAttempt = Attempt<Plain, Completion>;
 
 /// A filter that keeps, weakens or drops each op before the checker sees it.
 pub(super) type View<'a> = &'a dyn for<'h> Fn(&'h PlainAttempt) -> Option<Cow<'h, PlainAttempt>>;
@@ -96,9 +96,9 @@ impl Visitor for ByWorkload<'_> {
 }
 
 fn typed<O: Operation>(attempt: &PlainAttempt, mismatch: &mut Option<Finding>) -> Option<Attempt<O, O::Ret>> {
-    let op = O::read_ask(&attempt.op.0).ok()?;
+    let op = O::read_invocation(&attempt.op.0).ok()?;
     let outcome = match &attempt.outcome {
-        Outcome::Ok(answered) => op.read_answer(answered).map_or_else(
+        Outcome::Ok(answered) => op.read_completion(answered).map_or_else(
             |error| {
                 mismatch.get_or_insert_with(|| mismatched(attempt, answered));
                 Outcome::Info(error.to_string())
@@ -113,9 +113,9 @@ fn typed<O: Operation>(attempt: &PlainAttempt, mismatch: &mut Option<Finding>) -
 }
 
 /// Creates a finding for a response that doesn't match its request.
-pub(super) fn mismatched(attempt: &PlainAttempt, answered: &Answered) -> Finding {
+pub(super) fn mismatched(attempt: &PlainAttempt, completion: &Completion) -> Finding {
     let asked = quoted(&attempt.op.0.value.to_string());
-    let answered = quoted(&answered.value.to_string());
+    let answered = quoted(&completion.value.to_string());
     let sentence =
         format!("{} asked for {asked}, and the answer {answered} does not match that", named(attempt));
     finding("mismatch", sentence, &[attempt])
@@ -129,7 +129,7 @@ pub(super) fn finding(rule: &'static str, sentence: String, ops: &[&PlainAttempt
 
 /// Describes an op, for example `process 3's read at n1 (index 17)`.
 pub(super) fn named(attempt: &PlainAttempt) -> String {
-    let Asked { f, .. } = &attempt.op.0;
+    let Invocation { f, .. } = &attempt.op.0;
     let node = attempt.node.map_or_default(|node| format!(" at {node}"));
     format!(
         "process {}'s {f}{node} (index {})",

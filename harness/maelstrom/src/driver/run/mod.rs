@@ -19,7 +19,7 @@ mod recovery;
 
 use std::io;
 
-use history::{Answered, Pairing, Plain};
+use history::{Completion, Pairing, Plain};
 
 use self::faults::Faults;
 use self::nodes::Node;
@@ -128,7 +128,7 @@ struct Run<'a> {
     outage: Option<String>,
     faults: Faults<'a>,
 
-    history: Pairing<Plain, Answered>,
+    history: Pairing<Plain, Completion>,
     /// The number of lines in the history.
     lines: u64,
     ops: u64,

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use history::{Answered, Asked, Kind, Line, Observation, Outcome, Plain, Process};
+use history::{Completion, Invocation, Kind, Line, Observation, Outcome, Plain, Process};
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
@@ -128,7 +128,7 @@ impl Run<'_> {
             Phase::Ops { until } | Phase::Recovery { until } if self.now < until => {
                 while self.next_op().is_some_and(|due| due <= self.now) {
                     let (client, op) = self.take_op();
-                    let Asked { f, value } = op.asked.clone();
+                    let Invocation { f, value } = op.asked.clone();
                     let planned =
                         PlannedOp { time: self.now - self.began, client, key: op.key.clone(), f, value };
                     self.played.ops.get_or_insert_default().push(planned);
@@ -239,7 +239,7 @@ impl Run<'_> {
         usual.max(min_timeout)
     }
 
-    fn complete(&mut self, client: usize, outcome: Outcome<Answered>) {
+    fn complete(&mut self, client: usize, outcome: Outcome<Completion>) {
         let OpenOp { op, index, .. } = self.clients[client].open.take().expect("only an open op ends");
         if let (Outcome::Ok(answered), Workload::Kafka) = (&outcome, self.settings.workload) {
             self.ends.observe(&answered.value);
@@ -269,7 +269,7 @@ impl Run<'_> {
     }
 
     /// Adds a line to the history, and returns its index.
-    fn record(&mut self, client: usize, op: &Op, kind: Kind<Plain, Answered>) -> u64 {
+    fn record(&mut self, client: usize, op: &Op, kind: Kind<Plain, Completion>) -> u64 {
         let index = self.next_line();
         let Client { process, connection, .. } = &self.clients[client];
         let node = Some(self.settings.nodes[connection.node]);
@@ -357,10 +357,10 @@ impl Run<'_> {
             self.recovery.on_reply(open.index, self.clients[client].connection.node);
         }
         match request.reply(&message.body) {
-            Reply::Ok(answer) => {
+            Reply::Ok(response) => {
                 let Client { open, positions, .. } = &mut self.clients[client];
                 let OpenOp { op, pending, .. } = open.as_mut().expect("a request belongs to an op");
-                let step = rpc::succeeded(op, answer, pending.take(), positions);
+                let step = rpc::succeeded(op, response, pending.take(), positions);
                 self.take_step(client, step)?;
             }
             Reply::Error { code, text } => self.fail(client, code, rpc::describe_error(code, &text)),

@@ -10,7 +10,7 @@ mod read_back;
 pub(crate) mod rpc;
 mod topology;
 
-use history::{Asked, Key};
+use history::{Invocation, Key};
 use serde_json::Value;
 
 pub(crate) use self::generator::Generator;
@@ -79,11 +79,11 @@ impl Workload {
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
     pub(crate) key: Option<Key>,
-    pub(crate) asked: Asked,
+    pub(crate) asked: Invocation,
 }
 
 impl Op {
     pub(crate) fn new(f: &str, value: impl Into<Value>) -> Op {
-        Op { key: None, asked: Asked { f: f.to_owned(), value: value.into() } }
+        Op { key: None, asked: Invocation { f: f.to_owned(), value: value.into() } }
     }
 }

@@ -1,6 +1,6 @@
 //! Translates ops into requests, and replies into outcomes.
 
-use history::{Answered, Key, NodeId, Outcome};
+use history::{Completion, Key, NodeId, Outcome};
 use serde_json::{Map, Value, json};
 
 use super::kafka::highest_offsets;
@@ -60,7 +60,7 @@ pub(crate) enum Step {
     Send(Request),
     /// Sends a last request. If it succeeds, the op completes with this value.
     SendThen(Request, Value),
-    End(Outcome<Answered>),
+    End(Outcome<Completion>),
 }
 
 impl Request {
@@ -101,7 +101,7 @@ impl Request {
             return Reply::Malformed(format!("its `type` must be `{}_ok` or `error`", self.kind));
         }
 
-        let mut answer = None;
+        let mut response = None;
         for (name, value) in json::members(body) {
             match (name, self.answer) {
                 // Allow any field in `init_ok`, because Maelstrom only checks its `type`.
@@ -113,7 +113,7 @@ impl Request {
                 }
                 (_, Some((field, shape))) if field == name => match shape.read(value) {
                     None => return Reply::Malformed(format!("its `{field}` must be {}", shape.expected())),
-                    value => answer = value,
+                    value => response = value,
                 },
                 _ => {
                     return Reply::Malformed(format!(
@@ -124,9 +124,9 @@ impl Request {
                 }
             }
         }
-        match (answer, self.answer) {
+        match (response, self.answer) {
             (None, Some((field, _))) => Reply::Malformed(format!("it lacks the field `{field}`")),
-            (answer, _) => Reply::Ok(answer.unwrap_or_default()),
+            (response, _) => Reply::Ok(response.unwrap_or_default()),
         }
     }
 }
@@ -226,7 +226,7 @@ pub(crate) fn begin(workload: Workload, op: &Op, positions: &mut Positions, is_f
 
 /// Handles a successful reply, and returns the op's next request or its outcome. `pending` is the value from
 /// [`Step::SendThen`].
-pub(crate) fn succeeded(op: &Op, answer: Value, pending: Option<Value>, positions: &mut Positions) -> Step {
+pub(crate) fn succeeded(op: &Op, response: Value, pending: Option<Value>, positions: &mut Positions) -> Step {
     let value = &op.asked.value;
     match op.asked.f.as_str() {
         "poll" => {
@@ -237,8 +237,8 @@ pub(crate) fn succeeded(op: &Op, answer: Value, pending: Option<Value>, position
                 return ok(polled);
             }
             let offsets: Map<_, _> =
-                highest_offsets(&answer).map(|(key, offset)| (key.into(), offset.into())).collect();
-            let polled = json!([["poll", answer]]);
+                highest_offsets(&response).map(|(key, offset)| (key.into(), offset.into())).collect();
+            let polled = json!([["poll", response]]);
             if offsets.is_empty() {
                 return ok(polled);
             }
@@ -248,19 +248,19 @@ pub(crate) fn succeeded(op: &Op, answer: Value, pending: Option<Value>, position
             positions.assign(value);
             ok(value.clone())
         }
-        "send" => ok(json!([["send", value[0][1], [answer, value[0][2]]]])),
-        "generate" if answer.is_null() => ok("null".into()),
-        "echo" | "generate" | "read" | "txn" => ok(answer),
+        "send" => ok(json!([["send", value[0][1], [response, value[0][2]]]])),
+        "generate" if response.is_null() => ok("null".into()),
+        "echo" | "generate" | "read" | "txn" => ok(response),
         _ => ok(value.clone()),
     }
 }
 
 fn ok(value: Value) -> Step {
-    Step::End(Outcome::Ok(Answered { value, result: None }))
+    Step::End(Outcome::Ok(Completion { value, result: None }))
 }
 
 /// The outcome of an op whose request got an error with this code, or no reply.
-pub(crate) fn failed(workload: Workload, op: &Op, code: Option<i64>, why: String) -> Outcome<Answered> {
+pub(crate) fn failed(workload: Workload, op: &Op, code: Option<i64>, why: String) -> Outcome<Completion> {
     let is_definite = match (workload, op.asked.f.as_str()) {
         (Workload::LinKv | Workload::Broadcast, "read") | (Workload::Kafka, "assign") => true,
         (Workload::GSet | Workload::GCounter | Workload::PnCounter, _) => false,

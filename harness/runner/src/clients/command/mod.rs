@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use history::{Answered, Asked, Key};
+use history::{Completion, Invocation, Key};
 use nemesis::NodeId;
 use nemesis_net::process::describe;
 use nemesis_net::{Launch, Process};
@@ -75,23 +75,24 @@ struct Program {
     start_timeout: Duration,
     /// The shortest time that any process took to respond after reading its first op. While this is `None`,
     /// an exit of the program is treated as a bug in the program and aborts the run.
-    fastest_first_answer: Mutex<Option<Duration>>,
+    fastest_first_response: Mutex<Option<Duration>>,
 }
 
 impl Program {
-    fn fastest_first_answer(&self) -> Option<Duration> {
-        *self.fastest_first_answer.lock().unwrap_or_else(PoisonError::into_inner)
+    fn fastest_first_response(&self) -> Option<Duration> {
+        *self.fastest_first_response.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note_first_answer(&self, took: Duration) {
-        let mut fastest = self.fastest_first_answer.lock().unwrap_or_else(PoisonError::into_inner);
+    fn note_first_response(&self, took: Duration) {
+        let mut fastest = self.fastest_first_response.lock().unwrap_or_else(PoisonError::into_inner);
         *fastest = Some(fastest.map_or(took, |fastest| fastest.min(took)));
     }
 
     /// Returns the extra time that a new process gets for its first op, in which it may still be connecting.
     /// This is twice the fastest first response so far, capped at `start_timeout`.
     fn time_to_connect(&self) -> Duration {
-        self.fastest_first_answer().map_or(self.start_timeout, |fastest| self.start_timeout.min(2 * fastest))
+        self.fastest_first_response()
+            .map_or(self.start_timeout, |fastest| self.start_timeout.min(2 * fastest))
     }
 }
 
@@ -105,7 +106,7 @@ impl Command {
         start_timeout: Duration,
         has_custom_ops: bool,
     ) -> Command {
-        let program = Program { programs, secrets, start_timeout, fastest_first_answer: Mutex::default() };
+        let program = Program { programs, secrets, start_timeout, fastest_first_response: Mutex::default() };
         Command { launch, program: Arc::new(program), primary, has_custom_ops }
     }
 }
@@ -197,7 +198,7 @@ enum Kind {
 }
 
 impl protocol::Client for Client {
-    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn perform<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         self.execute(pending).boxed()
     }
 
@@ -213,8 +214,8 @@ impl protocol::Client for Client {
 impl Client {
     async fn execute(&mut self, pending: &mut PendingOp) -> Result<(), ClientError> {
         let secrets = &self.program.secrets;
-        let (key, asked) = pending.asked();
-        let sent = line(key, &asked);
+        let (key, invocation) = pending.invocation();
+        let sent = line(key, &invocation);
         let stderr = self.program.programs.output.transcript(&self.launch.stderr);
         if stderr.end() > MAX_STDERR_BYTES {
             stderr.clear();
@@ -245,13 +246,13 @@ impl Client {
             running.first_exchange(&sent, limit, &self.program).await
         };
         let why = match exchanged {
-            Some(Ok(answer)) if answer.ends_with(b"\n") => {
+            Some(Ok(response)) if response.ends_with(b"\n") => {
                 running.answered = true;
                 self.running = Some(running);
-                let answer = String::from_utf8_lossy(&answer);
-                return record_outcome(pending, &sent, &answer, asked.value.is_null(), secrets);
+                let response = String::from_utf8_lossy(&response);
+                return record_outcome(pending, &sent, &response, invocation.value.is_null(), secrets);
             }
-            Some(Ok(answer)) if answer.len() as u64 == MAX_RESPONSE_BYTES => {
+            Some(Ok(response)) if response.len() as u64 == MAX_RESPONSE_BYTES => {
                 return Err(ClientError::Program(format!(
                     "it responded to {} with a line of more than {} MiB",
                     secrets.concealed_body(&sent),
@@ -262,7 +263,7 @@ impl Client {
             // Record a timeout as an unknown outcome. Don't abort the run even if the program has never
             // responded, because the machine may just be busy.
             None => {
-                let hint = match self.program.fastest_first_answer() {
+                let hint = match self.program.fastest_first_response() {
                     Some(_) => "",
                     None => ", and it did not respond to any earlier op either",
                 };
@@ -270,7 +271,7 @@ impl Client {
                 return Ok(());
             }
         };
-        if self.program.fastest_first_answer().is_none() {
+        if self.program.fastest_first_response().is_none() {
             return Err(ClientError::Program(format!("no op got a response: {why}")));
         }
         pending.unknown(format!("client program: {why}"));
@@ -299,7 +300,7 @@ fn pipes(input: ChildStdin, output: ChildStdout) -> std::io::Result<(Sender, Rec
 }
 
 /// Encodes an op as a JSON request for the program.
-fn line(key: Option<&Key>, Asked { f, value }: &Asked) -> String {
+fn line(key: Option<&Key>, Invocation { f, value }: &Invocation) -> String {
     match key {
         Some(key) => json!({ "f": f, "key": key, "value": value }).to_string(),
         None => json!({ "f": f, "value": value }).to_string(),
@@ -310,16 +311,16 @@ fn line(key: Option<&Key>, Asked { f, value }: &Asked) -> String {
 fn record_outcome(
     pending: &mut PendingOp,
     sent: &str,
-    answer: &str,
+    response: &str,
     value_is_asked_for: bool,
     secrets: &Secrets,
 ) -> Result<(), ClientError> {
     let malformed = |why: &dyn std::fmt::Display| {
         let sent = secrets.concealed_body(sent);
-        let answer = secrets.concealed_body(answer.trim_end());
-        ClientError::Program(format!("it responded to {sent} with `{answer:.200}`: {why}"))
+        let response = secrets.concealed_body(response.trim_end());
+        ClientError::Program(format!("it responded to {sent} with `{response:.200}`: {why}"))
     };
-    let line: Line = serde_json::from_str(answer)
+    let line: Line = serde_json::from_str(response)
         .map_err(|error| malformed(&format!("expected a JSON line such as {{\"type\":\"ok\"}} ({error})")))?;
     let error = || match &line.error {
         Some(Value::String(text)) => secrets.concealed(text),
@@ -347,8 +348,8 @@ fn record_outcome(
                 [("offset", line.offset), ("redelivered", line.redelivered), ("confirmed", line.confirmed)];
             let details = details.into_iter().filter_map(|(name, value)| Some((name, value?)));
             let result = history::with_details(line.result, details).map_err(|why| malformed(&why))?;
-            let answered = Answered { value: line.value.unwrap_or_default(), result };
-            return pending.answered(&answered).map_err(|error| match error {
+            let completion = Completion { value: line.value.unwrap_or_default(), result };
+            return pending.record_completion(&completion).map_err(|error| match error {
                 ClientError::Program(why) => malformed(&why),
                 of_the_system @ ClientError::InvalidResponse(_) => of_the_system,
             });
@@ -392,11 +393,11 @@ impl Running {
         }
 
         let began = Instant::now();
-        let answer = timeout(limit, self.receive()).await.ok()?;
-        if answer.as_ref().is_ok_and(|answer| answer.ends_with(b"\n")) {
-            program.note_first_answer(began.elapsed());
+        let response = timeout(limit, self.receive()).await.ok()?;
+        if response.as_ref().is_ok_and(|response| response.ends_with(b"\n")) {
+            program.note_first_response(began.elapsed());
         }
-        Some(answer)
+        Some(response)
     }
 
     async fn send(&mut self, line: &str) -> std::io::Result<()> {
@@ -404,9 +405,9 @@ impl Running {
     }
 
     async fn receive(&mut self) -> std::io::Result<Vec<u8>> {
-        let mut answer = Vec::new();
-        (&mut self.output).take(MAX_RESPONSE_BYTES).read_until(b'\n', &mut answer).await?;
-        Ok(answer)
+        let mut response = Vec::new();
+        (&mut self.output).take(MAX_RESPONSE_BYTES).read_until(b'\n', &mut response).await?;
+        Ok(response)
     }
 
     /// Returns any unsolicited output, which would otherwise be mistaken for the next op's response.

@@ -62,13 +62,13 @@ impl Clients {
 }
 
 async fn ask(client: &mut dyn protocol::Client, op: Op) -> Result<Outcome<Ret>, ClientError> {
-    open_op::ask(client, &Registers::cas_register(), Some(&Key::new("k1")), &op).await
+    open_op::perform(client, &Registers::cas_register(), Some(&Key::new("k1")), &op).await
 }
 
-/// Builds a script that responds with each of `answers` in turn. It then echoes one more request to stderr
+/// Builds a script that responds with each of `responses` in turn. It then echoes one more request to stderr
 /// and exits with status 7.
-fn script(answers: &[&str]) -> String {
-    let steps = answers.iter().map(|answer| format!("read line; echo '{answer}'; "));
+fn script(responses: &[&str]) -> String {
+    let steps = responses.iter().map(|response| format!("read line; echo '{response}'; "));
     steps.chain(["read line; echo \"$line\" >&2; exit 7".to_owned()]).collect()
 }
 
@@ -111,12 +111,12 @@ async fn exit_before_any_response_aborts_the_run() {
 #[tokio::test]
 async fn invalid_line_is_a_program_error() {
     let _clock = stop_clock();
-    for (answer, said) in [
+    for (response, said) in [
         ("hello", "with `hello`: expected a JSON line such as {\"type\":\"ok\"}"),
         (r#"{"type": "maybe"}"#, "unknown variant `maybe`"),
         (r#"{"type": "ok", "value": [1]}"#, "the value of `read` must be one value"),
     ] {
-        let clients = Clients::of(&script(&[answer]));
+        let clients = Clients::of(&script(&[response]));
         let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err().to_string();
         assert!(
             error.starts_with(r#"it responded to {"f":"read","key":"k1","value":null} with "#),
@@ -129,13 +129,13 @@ async fn invalid_line_is_a_program_error() {
 /// An impossible result, such as a set with duplicates, is blamed on the system under test, because the
 /// client program only relayed it.
 #[tokio::test]
-async fn impossible_answer_is_a_violation() {
+async fn impossible_result_is_a_violation() {
     let _clock = stop_clock();
     let clients =
         Clients::of(&script(&[r#"{"type": "ok", "value": [1, 2, 1]}"#, r#"{"type": "ok", "value": {}}"#]));
     let mut client = clients.client();
     let mut read =
-        async || open_op::ask(&mut *client, &Sets::default(), None, &set::Op::Read).await.unwrap_err();
+        async || open_op::perform(&mut *client, &Sets::default(), None, &set::Op::Read).await.unwrap_err();
     let ClientError::InvalidResponse(what) = read().await else { panic!("the system's mistake") };
     assert!(what.to_string().ends_with("a list of values, each of them once, found [1,2,1]"), "{what}");
     assert!(matches!(read().await, ClientError::Program(_)), "no list at all");
@@ -183,7 +183,7 @@ async fn startup_does_not_count_toward_op_timeout() {
     let _clock = stop_clock();
     let script = r#"echo $$ > pid; until test -e go; do sleep 0.01; done; read line; echo '{"type": "ok"}'"#;
     let clients = Clients::of(script);
-    clients.protocol.program.note_first_answer(Duration::ZERO);
+    clients.protocol.program.note_first_response(Duration::ZERO);
     let start_slowly = async {
         while !clients.directory.path().join("pid").exists() {
             tokio::task::yield_now().await;

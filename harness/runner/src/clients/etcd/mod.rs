@@ -153,7 +153,7 @@ pub fn channel(address: SocketAddr) -> Channel {
 }
 
 impl protocol::Client for Client {
-    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn perform<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         self.execute(pending).boxed()
     }
 }
@@ -164,7 +164,7 @@ impl Client {
         let deadline = Instant::now() + limit;
         // Only `read` ops may use local reads. A write must be based on a linearizable read, or the client
         // could reject an op because of stale data.
-        let serializable = self.reads == Reads::Local && pending.asked().1.f == "read";
+        let serializable = self.reads == Reads::Local && pending.invocation().1.f == "read";
         let token = match timeout_at(deadline, self.token()).await {
             Ok(Ok(token)) => token,
             rejected => {

@@ -16,7 +16,7 @@ use wire::etcdserverpb::{
     RangeResponse, TxnRequest, TxnResponse,
 };
 use workload::redis::Commands;
-use workload::store::Asking;
+use workload::store::StoreOps;
 use workload::{Banks, Registers};
 
 use super::*;
@@ -33,20 +33,20 @@ async fn ask(address: SocketAddr, op: Op) -> Outcome<Ret> {
     invoke(&Registers::cas_register(), address, &op).await.unwrap()
 }
 
-async fn invoke<W: Asking + Commands>(
+async fn invoke<W: StoreOps + Commands>(
     workload: &W,
     address: SocketAddr,
     op: &W::Op,
 ) -> Result<Outcome<W::Ret>, ClientError> {
     let mut client = Etcd.client(NodeId(1), &Endpoints::at(address), Reads::default());
-    open_op::ask(&mut *client, workload, None, op).await
+    open_op::perform(&mut *client, workload, None, op).await
 }
 
 /// A client whose calls all fail with this status. The flag is true if the calls are writes.
 struct FailingClient(bool, Status);
 
 impl protocol::Client for FailingClient {
-    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn perform<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         classify(pending, self.0, &self.1);
         std::future::ready(Ok(())).boxed()
     }
@@ -54,7 +54,7 @@ impl protocol::Client for FailingClient {
 
 async fn classified(changes: bool, code: Code, text: &str) -> Outcome<Ret> {
     let mut client = FailingClient(changes, Status::new(code, text));
-    open_op::ask(&mut client, &Registers::register(), None, &Op::Read).await.unwrap()
+    open_op::perform(&mut client, &Registers::register(), None, &Op::Read).await.unwrap()
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use std::{env, mem};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use history::{Answered, Asked, printable};
+use history::{Completion, Invocation, printable};
 use http::header::{COOKIE, SET_COOKIE};
 use http::{HeaderValue, StatusCode};
 use percent_encoding::percent_decode;
@@ -80,11 +80,13 @@ impl Cause {
 }
 
 impl protocol::Client for Client {
-    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn perform<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         let ask = async move {
-            let (_, Asked { f, value }) = pending.asked();
+            let (_, Invocation { f, value }) = pending.invocation();
             match self.execute(&f, &value, pending.timeout).await {
-                Ok(answer) => return pending.answered(&Answered { value, result: Some(answer) }),
+                Ok(response) => {
+                    return pending.record_completion(&Completion { value, result: Some(response) });
+                }
                 Err(Failure { cause: Cause::NoEffect, why }) => pending.failed(why),
                 Err(Failure { cause: Cause::Rejection, why }) => pending.rejected(why),
                 Err(Failure { cause: Cause::Logout, why }) => pending.logged_out(why),
@@ -136,22 +138,22 @@ impl Client {
         self.login = None;
         self.cookies = Cookies::default();
         exchange.limit = exchange.limit.max(self.service.login_timeout);
-        let answer = self.send_all(&mut exchange).await?;
+        let response = self.send_all(&mut exchange).await?;
 
         // The result goes into the history, so mark anything in it that could be a token for redaction.
         let Service { api, secrets, .. } = &*self.service;
-        secrets.suspect_words(&answer.to_string());
-        for_each_scalar(&answer, &mut |part| secrets.suspect(part.as_str().unwrap_or_default()));
+        secrets.suspect_words(&response.to_string());
+        for_each_scalar(&response, &mut |part| secrets.suspect(part.as_str().unwrap_or_default()));
         for path in api.credentials_of_login() {
-            secrets.learn(part_of(&answer, path).and_then(Value::as_str).unwrap_or_default());
+            secrets.learn(part_of(&response, path).and_then(Value::as_str).unwrap_or_default());
         }
 
         self.login_pages = match &api.login_pages {
             Some(pages) => pages.iter().map(|page| Target::new(page)).collect(),
             None => login_pages(&exchange.visits),
         };
-        self.login = Some(answer.clone());
-        Ok(answer)
+        self.login = Some(response.clone());
+        Ok(response)
     }
 
     /// Sends an op's requests in order. Returns the values that their `take` tables extract, or the last
@@ -260,7 +262,9 @@ impl Client {
                 Origin::DecodedCookie(cookie) => {
                     self.cookies.get(cookie).map(|value| percent_decode(&value).decode_utf8_lossy().into())
                 }
-                Origin::Login(path) => self.login.as_ref().and_then(|answer| part_of(answer, path)).cloned(),
+                Origin::Login(path) => {
+                    self.login.as_ref().and_then(|response| part_of(response, path)).cloned()
+                }
                 Origin::Op => arguments.get(name).or_else(|| taken.get(name)).cloned(),
             };
             match value {

@@ -150,7 +150,7 @@ enum OpOutcome<R = Ret> {
 }
 
 impl protocol::Client for Client {
-    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn perform<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         self.execute(pending).boxed()
     }
 }
@@ -172,19 +172,19 @@ impl Client {
 
     async fn execute(&mut self, pending: &mut PendingOp) -> Result<(), ClientError> {
         let limit = pending.timeout;
-        let (key, asked) = pending.asked();
-        if matches!(asked.f.as_str(), "enqueue" | "dequeue" | "ack") {
-            return self.execute_queue_op(&asked, pending).await;
+        let (key, invocation) = pending.invocation();
+        if matches!(invocation.f.as_str(), "enqueue" | "dequeue" | "ack") {
+            return self.execute_queue_op(&invocation, pending).await;
         }
         let stream = key.cloned().ok_or_else(|| ClientError::Program("an op without a stream".to_owned()))?;
-        if matches!(asked.f.as_str(), "send" | "poll" | "assign") {
-            return self.execute_topic_op(&stream, &asked, pending).await;
+        if matches!(invocation.f.as_str(), "send" | "poll" | "assign") {
+            return self.execute_topic_op(&stream, &invocation, pending).await;
         }
-        if let Ok(op) = projection::Op::read_ask(&asked) {
+        if let Ok(op) = projection::Op::read_invocation(&invocation) {
             let heard = self.transfer_or_query(&stream, &op, limit).await?;
             return record(&op, heard, pending);
         }
-        let op = Op::read_ask(&asked).map_err(|why| ClientError::Program(why.to_string()))?;
+        let op = Op::read_invocation(&invocation).map_err(|why| ClientError::Program(why.to_string()))?;
         let heard = match &op {
             Op::Follow { after, prefix } => match self.follow(&stream, *after, prefix.as_deref()).await {
                 Ok(ret) => OpOutcome::Answer(ret?),
@@ -215,9 +215,9 @@ impl Client {
 
     async fn append(&mut self, request: BatchAppendReq) -> Result<OpOutcome, InvalidResponse> {
         let sent = futures_util::stream::iter([request]);
-        let answer = async { self.streams.batch_append(sent).await?.into_inner().message().await };
-        let answer = match answer.await {
-            Ok(Some(answer)) => answer,
+        let response = async { self.streams.batch_append(sent).await?.into_inner().message().await };
+        let response = match response.await {
+            Ok(Some(response)) => response,
             Ok(None) => return Ok(OpOutcome::Indeterminate("the call ended without a response".to_owned())),
             Err(status) if !was_sent(&status) => return Ok(OpOutcome::Failed(error_message(&status))),
             // Treat a rejected call as a definite failure. It carried only this append, so nothing was
@@ -225,7 +225,7 @@ impl Client {
             Err(status) if is_rejection(&status) => return Ok(OpOutcome::Failed(error_message(&status))),
             Err(status) => return Ok(OpOutcome::Indeterminate(error_message(&status))),
         };
-        match answer.result {
+        match response.result {
             Some(batch_append_resp::Result::Success(done)) => {
                 let (Some(success::CurrentRevisionOption::CurrentRevision(revision)), Some(position)) =
                     (done.current_revision_option, done.position_option)
@@ -299,9 +299,9 @@ impl Client {
         let is_of_all = stream.as_str() == ALL;
         let deadline = Instant::now() + SUBSCRIPTION_TIMEOUT;
         let request = follow(stream, after, prefix);
-        let answer = timeout_at(deadline, self.streams.read(request)).await;
+        let response = timeout_at(deadline, self.streams.read(request)).await;
         let late = |_| Status::deadline_exceeded("no response to the subscription");
-        let mut messages = answer.map_err(late)??.into_inner();
+        let mut messages = response.map_err(late)??.into_inner();
         let mut events = Vec::new();
         let mut upto = after;
         let mut caught_up = false;
@@ -340,7 +340,7 @@ fn record<O: Operation>(
     pending: &mut PendingOp,
 ) -> Result<(), ClientError> {
     match heard {
-        OpOutcome::Answer(ret) => pending.answered(&op.answer(&ret))?,
+        OpOutcome::Answer(ret) => pending.record_completion(&op.completion(&ret))?,
         OpOutcome::Failed(why) => pending.failed(why),
         OpOutcome::Indeterminate(why) => pending.unknown(why),
     }

@@ -40,7 +40,7 @@ impl Probe {
     /// gossip API for other servers.
     async fn read_status(&self) -> Option<NodeStatus> {
         match STATUS.call(&self.channel, StatusRequest {}).await {
-            Ok(answer) => Some(answer.into()),
+            Ok(response) => Some(response.into()),
             Err(status) if status.code() == Code::Unimplemented => self.status_from_gossip().await,
             Err(_) => None,
         }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use history::{Answered, Asked, Key};
+use history::{Completion, Invocation, Key};
 use prost::Message as _;
 use serde_json::Value;
 use tokio::sync::mpsc;
@@ -228,7 +228,7 @@ impl Client {
     /// Executes an `enqueue`, `dequeue` or `ack`.
     pub(super) async fn execute_queue_op(
         &mut self,
-        Asked { f, value }: &Asked,
+        Invocation { f, value }: &Invocation,
         pending: &mut PendingOp,
     ) -> Result<(), ClientError> {
         let limit = pending.timeout;
@@ -240,7 +240,9 @@ impl Client {
             }
         };
         match timeout(limit, op).await {
-            Ok(Ok(OpOutcome::Answer(value))) => pending.answered(&Answered { value, result: None })?,
+            Ok(Ok(OpOutcome::Answer(value))) => {
+                pending.record_completion(&Completion { value, result: None })?;
+            }
             Ok(Ok(OpOutcome::Failed(why))) => pending.failed(why),
             Ok(Ok(OpOutcome::Indeterminate(why))) => pending.unknown(why),
             Ok(Err(invalid)) => return Err(invalid.into()),

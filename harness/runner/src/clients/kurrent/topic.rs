@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use checker::events::{Expected, Ret};
-use history::{Answered, Asked, Key};
+use history::{Completion, Invocation, Key};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use wire::event_store::client::streams::read_req::{options, stream_options};
@@ -24,7 +24,7 @@ impl Client {
     pub(super) async fn execute_topic_op(
         &mut self,
         stream: &Key,
-        Asked { f, value }: &Asked,
+        Invocation { f, value }: &Invocation,
         pending: &mut PendingOp,
     ) -> Result<(), ClientError> {
         let limit = pending.timeout;
@@ -70,7 +70,7 @@ impl Client {
             }
         };
         match heard {
-            OpOutcome::Answer((value, result)) => pending.answered(&Answered { value, result })?,
+            OpOutcome::Answer((value, result)) => pending.record_completion(&Completion { value, result })?,
             OpOutcome::Failed(why) => pending.failed(why),
             OpOutcome::Indeterminate(why) => pending.unknown(why),
         }

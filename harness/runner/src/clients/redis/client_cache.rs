@@ -11,7 +11,7 @@ use bytes::{Buf as _, Bytes};
 use futures_util::FutureExt as _;
 use tokio::io::AsyncReadExt as _;
 use tokio::task::unconstrained;
-use workload::redis::{Answer, Command, Reply};
+use workload::redis::{Command, RedisResponse, Reply};
 
 use super::{Connection, resp};
 
@@ -92,7 +92,7 @@ impl Connection {
     }
 
     /// Like [`Connection::call`], but also returns the invalidation messages that precede the response.
-    pub async fn call_tracking(&mut self, words: &[Bytes]) -> io::Result<(Vec<Push>, Answer)> {
+    pub async fn call_tracking(&mut self, words: &[Bytes]) -> io::Result<(Vec<Push>, RedisResponse)> {
         resp::send(&mut self.stream, words).await?;
         let mut pushes = Vec::new();
         loop {
@@ -129,11 +129,11 @@ impl Connection {
         }
         let mut pushes = Vec::new();
         while self.read.first() == Some(&b'>')
-            && let Some((answer, length)) = Answer::parse(&self.read).map_err(bad)?
+            && let Some((response, length)) = RedisResponse::parse(&self.read).map_err(bad)?
         {
             self.read.advance(length);
-            match answer {
-                Answer::Reply(Reply::List(said)) => match &said[..] {
+            match response {
+                RedisResponse::Reply(Reply::List(said)) => match &said[..] {
                     [Reply::Text(kind), Reply::List(keys)] if kind == "invalidate" => {
                         let key =
                             |key: &Reply| if let Reply::Text(key) = key { Some(key.clone()) } else { None };

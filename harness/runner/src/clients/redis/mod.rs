@@ -27,7 +27,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
 use tokio::time::{Instant, timeout_at};
-use workload::redis::{Answer, Command, Dialect, REDIRECTIONS, Reply, is_definite, moved};
+use workload::redis::{Command, Dialect, REDIRECTIONS, RedisResponse, Reply, is_definite, moved};
 use workload::store::InvalidResponse;
 
 use crate::cluster::addresses::Endpoints;
@@ -128,7 +128,7 @@ struct Client {
 }
 
 impl protocol::Client for Client {
-    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn perform<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         self.execute(pending).boxed()
     }
 }
@@ -217,49 +217,51 @@ impl Client {
         let watches = command.words[0] == "WATCH";
         let only_at_primary = !command.changes && !watches && may_be_replica;
         let kept = &mut self.kept;
-        let answer = async {
+        let response = async {
             if keeps_values {
-                let (pushes, answer) = connection.call_tracking(&command.words).await?;
+                let (pushes, response) = connection.call_tracking(&command.words).await?;
                 for push in pushes {
                     kept.handle(address, push);
                 }
-                if let Answer::Reply(reply) = &answer {
+                if let RedisResponse::Reply(reply) = &response {
                     kept.answered(command, address, reply);
                 }
-                Ok(answer)
+                Ok(response)
             } else if only_at_primary {
                 connection.read_at_primary(&command.words).await
             } else {
                 connection.call(&command.words).await
             }
         };
-        let mut response = timeout_at(deadline, answer).await;
+        let mut response = timeout_at(deadline, response).await;
         // If an older `cache-server` release doesn't support the command, send the workload's fallback
         // command. This is safe, because the node has executed nothing.
         if self.dialect == Dialect::Cache
-            && let Ok(Ok(Answer::Error(error))) = &response
+            && let Ok(Ok(RedisResponse::Error(error))) = &response
             && let Some(fallback) = pending.typed.redis().fallback(error)
         {
             let fallback = self.on_own_keys(fallback);
             response = timeout_at(deadline, connection.call(&fallback.words)).await;
         }
         match response {
-            Ok(Ok(Answer::Reply(_))) if watches => {
+            Ok(Ok(RedisResponse::Reply(_))) if watches => {
                 return self.transact(address, connection, &command.words[1..], deadline, pending).await;
             }
             // Drop the connection. The node may be about to close it, which would leave the next write's
             // outcome unknown.
-            Ok(Ok(Answer::Error(error))) if self.is_standalone && is_failover(&error) => {
+            Ok(Ok(RedisResponse::Error(error))) if self.is_standalone && is_failover(&error) => {
                 self.kept.forget(address);
                 pending.failed(error);
             }
-            Ok(Ok(answer)) => {
+            Ok(Ok(response)) => {
                 self.connections.insert(address, connection);
-                match answer {
-                    Answer::Error(said) if redirected(&said).is_some() => return Ok(redirected(&said)),
-                    Answer::Reply(reply) => pending.typed.redis().replied(reply)?,
-                    Answer::Error(said) if is_definite(&said) => pending.failed(said),
-                    Answer::Error(said) => pending.unanswered(command.changes, said),
+                match response {
+                    RedisResponse::Error(said) if redirected(&said).is_some() => {
+                        return Ok(redirected(&said));
+                    }
+                    RedisResponse::Reply(reply) => pending.typed.redis().replied(reply)?,
+                    RedisResponse::Error(said) if is_definite(&said) => pending.failed(said),
+                    RedisResponse::Error(said) => pending.unanswered(command.changes, said),
                 }
             }
             // Evict the values cached from this server, because their invalidations would have arrived on the
@@ -340,20 +342,20 @@ impl Connection {
     async fn configure(&mut self, words: &[&str]) -> io::Result<()> {
         let words: Vec<Bytes> = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         match self.call(&words).await? {
-            Answer::Reply(_) => Ok(()),
-            Answer::Error(why) => Err(io::Error::other(why)),
+            RedisResponse::Reply(_) => Ok(()),
+            RedisResponse::Error(why) => Err(io::Error::other(why)),
         }
     }
 
     /// Sends a command, and waits for its response.
-    pub async fn call(&mut self, words: &[Bytes]) -> io::Result<Answer> {
+    pub async fn call(&mut self, words: &[Bytes]) -> io::Result<RedisResponse> {
         resp::send(&mut self.stream, words).await?;
         resp::receive(&mut self.stream, &mut self.read).await
     }
 
     /// Executes a read and `ROLE` in one transaction. A replica rejects writes but serves possibly stale
     /// reads, so the read counts only if the server was the primary.
-    async fn read_at_primary(&mut self, words: &[Bytes]) -> io::Result<Answer> {
+    async fn read_at_primary(&mut self, words: &[Bytes]) -> io::Result<RedisResponse> {
         let [multi, role, exec] = ["MULTI", "ROLE", "EXEC"].map(|word| [Bytes::from_static(word.as_bytes())]);
         for words in [&multi[..], &role, words, &exec] {
             resp::send(&mut self.stream, words).await?;
@@ -362,16 +364,16 @@ impl Connection {
         // only that the transaction was aborted.
         let mut rejection = None;
         for _queued in 0..3 {
-            if let error @ Answer::Error(_) = resp::receive(&mut self.stream, &mut self.read).await? {
+            if let error @ RedisResponse::Error(_) = resp::receive(&mut self.stream, &mut self.read).await? {
                 rejection.get_or_insert(error);
             }
         }
         match resp::receive(&mut self.stream, &mut self.read).await? {
-            Answer::Reply(Reply::List(both)) => match <[Reply; 2]>::try_from(both) {
+            RedisResponse::Reply(Reply::List(both)) => match <[Reply; 2]>::try_from(both) {
                 Ok([Reply::List(role), reply]) if role.first() == Some(&Reply::Text("master".into())) => {
-                    Ok(Answer::Reply(reply))
+                    Ok(RedisResponse::Reply(reply))
                 }
-                _ => Ok(Answer::Error("READONLY this is a replica".to_owned())),
+                _ => Ok(RedisResponse::Error("READONLY this is a replica".to_owned())),
             },
             other => Ok(rejection.unwrap_or(other)),
         }

@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use nemesis::NodeId;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
-use workload::redis::{Answer, Reply, moved};
+use workload::redis::{RedisResponse, Reply, moved};
 
 use super::Connection;
 use crate::cluster::interface::protocol::{self, NodeStatus};
@@ -59,27 +59,27 @@ struct Server {
 impl Server {
     /// Sends a command. Returns `None` on an error or a timeout.
     async fn call(&self, words: &[&'static str]) -> Option<Reply> {
-        if let Ok(Answer::Reply(reply)) = self.send(words).await { Some(reply) } else { None }
+        if let Ok(RedisResponse::Reply(reply)) = self.send(words).await { Some(reply) } else { None }
     }
 
-    async fn send(&self, words: &[&'static str]) -> io::Result<Answer> {
+    async fn send(&self, words: &[&'static str]) -> io::Result<RedisResponse> {
         let words: Vec<Bytes> = words.iter().map(|word| Bytes::from_static(word.as_bytes())).collect();
         let login = &self.login;
         let idle = self.idle.lock().expect("no panic while locked").take();
         let call = async {
             // Try the idle connection first, and reconnect if the server has closed it.
             if let Some(mut connection) = idle
-                && let Ok(answer) = connection.call(&words).await
+                && let Ok(response) = connection.call(&words).await
             {
-                return Ok((connection, answer));
+                return Ok((connection, response));
             }
             let mut connection = Connection::open_as(self.address, login).await?;
-            let answer = connection.call(&words).await?;
-            io::Result::Ok((connection, answer))
+            let response = connection.call(&words).await?;
+            io::Result::Ok((connection, response))
         };
-        let (connection, answer) = timeout(login.transport.probe_timeout(), call).await??;
+        let (connection, response) = timeout(login.transport.probe_timeout(), call).await??;
         *self.idle.lock().expect("no panic while locked") = Some(connection);
-        Ok(answer)
+        Ok(response)
     }
 
     async fn info(&self) -> Option<Fields> {
@@ -167,9 +167,9 @@ impl Probe {
 
     /// Returns the node's `replica-announce-port` setting, or 0 if it isn't set.
     async fn announced(&self) -> io::Result<u16> {
-        let answer = self.redis.send(&["CONFIG", "GET", "replica-announce-port"]).await?;
+        let response = self.redis.send(&["CONFIG", "GET", "replica-announce-port"]).await?;
         // Treat an error as "not set", because a hardened server has no `CONFIG` command.
-        let Answer::Reply(reply) = answer else { return Ok(0) };
+        let RedisResponse::Reply(reply) = response else { return Ok(0) };
         let port =
             Fields::of_list(&reply).and_then(|fields| fields.get("replica-announce-port")?.parse().ok());
         Ok(port.unwrap_or(0))
@@ -187,9 +187,9 @@ impl Probe {
         // Use a new connection, to check that clients can connect too.
         let fresh =
             Server { address: self.redis.address, login: self.redis.login.clone(), idle: Mutex::default() };
-        let answer = fresh.send(&["GET", "health"]).await?;
+        let response = fresh.send(&["GET", "health"]).await?;
         drop(fresh);
-        if let Answer::Error(error) = answer
+        if let RedisResponse::Error(error) = response
             && moved(&error).is_none()
         {
             return Err(NotReadyError::Rejected(error));
@@ -291,8 +291,8 @@ pub(super) async fn ask_as<'a>(
     let words: Vec<Bytes> = words.into_iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
     let call = async { Connection::open_as(address, login).await?.call(&words).await };
     match timeout(login.transport.probe_timeout(), call).await {
-        Ok(Ok(Answer::Reply(reply))) => Some(Ok(reply)),
-        Ok(Ok(Answer::Error(why))) => Some(Err(why)),
+        Ok(Ok(RedisResponse::Reply(reply))) => Some(Ok(reply)),
+        Ok(Ok(RedisResponse::Error(why))) => Some(Err(why)),
         _ => None,
     }
 }
@@ -354,7 +354,7 @@ mod tests {
             while let Ok((mut stream, _)) = listener.accept().await {
                 tokio::spawn(async move {
                     let mut read = BytesMut::new();
-                    while let Ok(Answer::Reply(Reply::List(words))) =
+                    while let Ok(RedisResponse::Reply(Reply::List(words))) =
                         resp::receive(&mut stream, &mut read).await
                     {
                         let is_get = words[0] == Reply::Text("GET".into());

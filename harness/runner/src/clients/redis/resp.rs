@@ -1,10 +1,10 @@
-//! Sends commands and receives [responses](workload::redis::Answer) in RESP2, the Redis wire protocol.
+//! Sends commands and receives [responses](workload::redis::RedisResponse) in RESP2, the Redis wire protocol.
 
 use std::io;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use workload::redis::{Answer, LONGEST, NotAnAnswer};
+use workload::redis::{LONGEST, RedisResponse, RespError};
 
 /// The longest header line, status or error, in bytes.
 const MAX_LINE_LEN: usize = 64 << 10;
@@ -28,18 +28,21 @@ pub fn encode(words: &[Bytes], out: &mut BytesMut) {
 }
 
 /// Receives one response. Any bytes that follow it stay in `read`.
-pub async fn receive(stream: &mut (impl AsyncRead + Unpin), read: &mut BytesMut) -> io::Result<Answer> {
+pub async fn receive(
+    stream: &mut (impl AsyncRead + Unpin),
+    read: &mut BytesMut,
+) -> io::Result<RedisResponse> {
     let bad = |why| io::Error::new(io::ErrorKind::InvalidData, why);
     loop {
         // Every response ends with CRLF. Checking for it avoids reparsing a long response after every chunk.
         if read.ends_with(b"\r\n")
-            && let Some((answer, length)) = Answer::parse(read).map_err(bad)?
+            && let Some((response, length)) = RedisResponse::parse(read).map_err(bad)?
         {
             read.advance(length);
-            return Ok(answer);
+            return Ok(response);
         }
         if read.len() > LONGEST || (read.len() > MAX_LINE_LEN && !read[..MAX_LINE_LEN].contains(&b'\n')) {
-            return Err(bad(NotAnAnswer::of(read)));
+            return Err(bad(RespError::of(read)));
         }
         if stream.read_buf(read).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());

@@ -13,21 +13,21 @@ use crate::testing::{let_ops_time_out, plan, stop_clock};
 
 const WRITE: Op = Op::Write(1);
 
-/// Starts a server that sends one of `answers` per connection, in response to the first command. An empty
+/// Starts a server that sends one of `responses` per connection, in response to the first command. An empty
 /// string makes the op time out.
-async fn server(answers: Vec<&'static str>) -> SocketAddr {
+async fn server(responses: Vec<&'static str>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
-        for answer in answers {
+        for response in responses {
             let mut stream = listener.accept().await.unwrap().0;
             tokio::spawn(async move {
                 let mut command = [0; 256];
                 let _ = stream.read(&mut command).await;
-                if answer.is_empty() {
+                if response.is_empty() {
                     let_ops_time_out().await;
                 }
-                let _ = stream.write_all(answer.as_bytes()).await;
+                let _ = stream.write_all(response.as_bytes()).await;
                 let _ = stream.read(&mut command).await;
             });
         }
@@ -36,7 +36,7 @@ async fn server(answers: Vec<&'static str>) -> SocketAddr {
 }
 
 async fn ask(client: &mut dyn protocol::Client, op: Op) -> Result<Outcome<Ret>, ClientError> {
-    open_op::ask(client, &Registers::cas_register(), None, &op).await
+    open_op::perform(client, &Registers::cas_register(), None, &op).await
 }
 
 #[tokio::test]
@@ -49,8 +49,8 @@ async fn only_definite_errors_mean_fail() {
         ("UNKILLABLE Sorry", false),
         ("LOADINGS", false),
     ] {
-        let answer: &'static str = format!("-{error}\r\n").leak();
-        let address = server(vec![answer, answer]).await;
+        let response: &'static str = format!("-{error}\r\n").leak();
+        let address = server(vec![response, response]).await;
         let written = ask(
             &mut *Redis(Login::default()).client(NodeId(1), &Endpoints::at(address), Reads::Local),
             WRITE,
@@ -136,8 +136,8 @@ async fn add_and_read_without_sets(dialect: Dialect, error: &'static str) -> Out
     });
     let mut client = Client::new(endpoints.client, dialect, Reads::Local);
     let sets = Sets::default();
-    open_op::ask(&mut client, &sets, None, &set::Op::Add(7)).await.unwrap();
-    open_op::ask(&mut client, &sets, None, &set::Op::Read).await.unwrap()
+    open_op::perform(&mut client, &sets, None, &set::Op::Add(7)).await.unwrap();
+    open_op::perform(&mut client, &sets, None, &set::Op::Read).await.unwrap()
 }
 
 #[tokio::test]

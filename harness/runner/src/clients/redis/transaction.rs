@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
-use workload::redis::{Answer, Reply, is_definite};
+use workload::redis::{RedisResponse, Reply, is_definite};
 use workload::store::OVERTAKEN;
 
 use super::{Client, Connection, Moved, late, redirected};
@@ -70,8 +70,8 @@ impl Connection {
     /// Sends a command and returns its reply. Server errors, I/O errors and timeouts become messages.
     async fn reply(&mut self, words: &[Bytes], deadline: Instant, limit: Duration) -> Result<Reply, String> {
         match timeout_at(deadline, self.call(words)).await {
-            Ok(Ok(Answer::Reply(reply))) => Ok(reply),
-            Ok(Ok(Answer::Error(said))) => Err(said),
+            Ok(Ok(RedisResponse::Reply(reply))) => Ok(reply),
+            Ok(Ok(RedisResponse::Error(said))) => Err(said),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_elapsed) => Err(late(limit)),
         }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use history::{Answered, Asked};
+use history::{Completion, Invocation};
 use nemesis::NodeId;
 use serde_json::Value;
 use system_file::fill_arguments;
 use workload::application::{self, text_of};
 
 use super::dialect::Dialect;
-use super::session::{Answer, Failure, Session};
+use super::session::{Failure, QueryResponse, Session};
 use super::setup::within;
 use super::transaction::Transaction;
 use super::{Client, Sql, open};
@@ -59,21 +59,21 @@ impl Protocol for CustomOps {
 pub(super) async fn execute(
     transaction: &mut Transaction<'_>,
     statements: &[String],
-    asked: Asked,
-) -> Result<Answered, Failure> {
+    invocation: Invocation,
+) -> Result<Completion, Failure> {
     let dialect = transaction.dialect;
     let mut result = None;
     transaction.begin_at_default_level().await?;
     for statement in statements {
-        let answer = transaction
-            .run(&fill_arguments(statement, &asked.value, |value| literal(dialect, value)))
+        let response = transaction
+            .run(&fill_arguments(statement, &invocation.value, |value| literal(dialect, value)))
             .await?;
-        if !answer.columns.is_empty() {
-            result = Some(rows_of(answer).into_iter().map(Value::from_iter).collect());
+        if !response.columns.is_empty() {
+            result = Some(rows_of(response).into_iter().map(Value::from_iter).collect());
         }
     }
     transaction.commit().await?;
-    Ok(Answered { value: asked.value, result })
+    Ok(Completion { value: invocation.value, result })
 }
 
 /// Formats a value as a SQL literal that doesn't depend on the server's backslash escape settings.
@@ -94,7 +94,7 @@ fn literal(dialect: Dialect, value: &Value) -> String {
     }
 }
 
-fn rows_of(Answer { columns, rows, .. }: Answer) -> Vec<Row> {
+fn rows_of(QueryResponse { columns, rows, .. }: QueryResponse) -> Vec<Row> {
     rows.into_iter().map(|row| columns.iter().cloned().zip(row).collect()).collect()
 }
 
@@ -149,11 +149,11 @@ impl QueryAtNode<'_> {
             None => open(*dialect, self.address, login).await?,
         };
         begin_query(&mut *session, *dialect).await?;
-        let answer = session.run(sql).await;
-        if answer.is_ok() && session.run("ROLLBACK").await.is_ok() {
+        let response = session.run(sql).await;
+        if response.is_ok() && session.run("ROLLBACK").await.is_ok() {
             self.session = Some(session);
         }
-        Ok(answer.map(rows_of))
+        Ok(response.map(rows_of))
     }
 }
 

@@ -21,11 +21,11 @@ pub(super) async fn rows<'a>(
     let mut all = Rows::new();
     for table in tables.definitions(dialect) {
         let select = dialect.with_long_timeout(&format!("SELECT * FROM {}", table.name));
-        let answer = match session.run(&select).await {
+        let response = match session.run(&select).await {
             Err(failure) if dialect.is_missing_table(&failure) => continue,
-            answer => answer?,
+            response => response?,
         };
-        let rows = answer.rows.iter().map(|row| {
+        let rows = response.rows.iter().map(|row| {
             let mut columns = row.iter().map(|column| column.as_deref().unwrap_or("NULL").trim());
             (columns.by_ref().take(table.key_columns).join(", "), columns.join(", "))
         });

@@ -5,7 +5,7 @@
 //! same holds for MariaDB, unless `innodb_snapshot_isolation` is on.
 
 use checker::{Standing, WitnessOp};
-use history::{Asked, Operation as _, Txn};
+use history::{Invocation, Operation as _, Txn};
 use serde_json::Value;
 use workload::{Isolation, ListAppend, Workload as _};
 
@@ -38,8 +38,8 @@ impl Transactions for Sql {
     }
 
     fn sent(&self, op: &WitnessOp, plan: &Plan) -> Vec<String> {
-        let asked = Asked { f: op.f.clone(), value: op.value.clone() };
-        match (Txn::read_ask(&asked), &op.value) {
+        let invocation = Invocation { f: op.f.clone(), value: op.value.clone() };
+        match (Txn::read_invocation(&invocation), &op.value) {
             (Ok(txn), Value::Array(steps)) if op.standing == Standing::Acknowledged => {
                 let LoadOptions { isolation, stay_open, .. } = plan.load;
                 let stays_open = ListAppend { stay_open, ..ListAppend::default() }.stays_open(&txn);

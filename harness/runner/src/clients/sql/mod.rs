@@ -246,7 +246,7 @@ struct Client {
 }
 
 impl protocol::Client for Client {
-    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn perform<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         self.execute(pending).boxed()
     }
 }
@@ -269,22 +269,24 @@ impl Client {
                 }
             },
         };
-        let (key, asked) = pending.asked();
+        let (key, invocation) = pending.invocation();
         let key = key.map_or_default(ToString::to_string);
         let terms = pending.sql;
         let level = terms.map_or(Isolation::Serializable, |terms| terms.isolation);
         let mut transaction = Transaction::new(&mut *session, self.dialect, level, deadline, limit);
         let outcome = if let Some(statements) = &self.statements {
-            application::execute(&mut transaction, &statements[&asked.f], asked).await.map_err(Stop::from)
+            application::execute(&mut transaction, &statements[&invocation.f], invocation)
+                .await
+                .map_err(Stop::from)
         } else {
             let terms = terms.expect("workloads without SQL support are rejected");
-            ops::execute(&mut transaction, &terms, &key, &asked, &self.shared).await
+            ops::execute(&mut transaction, &terms, &key, &invocation, &self.shared).await
         };
         match outcome {
             Ok(answered) => {
                 self.shared.committed();
                 self.session = Some(session);
-                pending.answered(&answered)
+                pending.record_completion(&answered)
             }
             Err(Stop::Invalid(response)) => Err(response.into()),
             Err(Stop::Failure(failure)) => {

@@ -7,11 +7,11 @@ use futures_util::future::BoxFuture;
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error, IoError, OptsBuilder, Row, Value};
 
-use super::session::{Answer, Failure, Session};
+use super::session::{Failure, QueryResponse, Session};
 use crate::connection::Login;
 
 impl Session for Conn {
-    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Answer, Failure>> {
+    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<QueryResponse, Failure>> {
         async move {
             let mut results = self.query_iter(sql).await?;
             let mut rows: Vec<Row> = Vec::new();
@@ -24,12 +24,12 @@ impl Session for Conn {
             // through this call.
             results.drop_result().await?;
             let rows = rows.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()).collect();
-            Ok(Answer {
+            Ok(QueryResponse {
                 columns,
                 rows,
                 changed: self.affected_rows(),
                 generated_id: self.last_insert_id(),
-                ..Answer::default()
+                ..QueryResponse::default()
             })
         }
         .boxed()

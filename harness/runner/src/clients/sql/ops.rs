@@ -1,40 +1,40 @@
 //! Translates each workload's ops into SQL statements, and executes them.
 
-use history::{Answered, Asked};
+use history::{Completion, Invocation};
 use serde_json::{Value, json};
 use workload::sql::{Table, Terms};
 use workload::store::InvalidResponse;
 
 use super::dialect::{Upsert, quoted};
 use super::lists::{self, Reads, Style, key_of};
-use super::session::{Answer, Failure};
+use super::session::{Failure, QueryResponse};
 use super::shared::Shared;
 use super::tables::Tables;
 use super::transaction::{Stop, Transaction};
 
-type Outcome = Result<Answered, Stop>;
+type Outcome = Result<Completion, Stop>;
 
 /// Executes an op on the table that `terms` selects.
 pub(super) async fn execute(
     on: &mut Transaction<'_>,
     terms: &Terms,
     key: &str,
-    asked: &Asked,
+    invocation: &Invocation,
     shared: &Shared,
 ) -> Outcome {
     let tables = &shared.tables;
-    match (terms.table, &*asked.f) {
-        (Table::Registers, _) => register(on, &tables.registers, key, asked).await,
-        (Table::Lists, _) => transaction(on, asked, shared, terms.stays_open).await,
+    match (terms.table, &*invocation.f) {
+        (Table::Registers, _) => register(on, &tables.registers, key, invocation).await,
+        (Table::Lists, _) => transaction(on, invocation, shared, terms.stays_open).await,
         (Table::Counters, "read") => {
             let value = one(&on.run(&select(&tables.counters, key)).await?)?;
             read(value.unwrap_or(0).into())
         }
         (Table::Counters, _) => {
-            let number = &asked.value;
+            let number = &invocation.value;
             let changed = format!("{}.value + {number}", tables.counters);
             on.alone(&upsert(on, &tables.counters, key, &number.to_string(), &changed)).await?;
-            done(asked, true)
+            done(invocation, true)
         }
         (Table::Sets, "read") => {
             let sql =
@@ -42,15 +42,15 @@ pub(super) async fn execute(
             read(numbers(&on.run(&sql).await?)?.into_iter().map(|row| row[0]).collect())
         }
         (Table::Sets, _) => {
-            on.alone(&format!("INSERT INTO {} VALUES ({}, {})", tables.sets, quoted(key), asked.value))
+            on.alone(&format!("INSERT INTO {} VALUES ({}, {})", tables.sets, quoted(key), invocation.value))
                 .await?;
-            done(asked, true)
+            done(invocation, true)
         }
         (Table::Ids, _) => {
-            let answer = on.alone(&on.dialect.new_id(&tables.ids)).await?;
-            match answer.generated_id {
+            let response = on.alone(&on.dialect.new_id(&tables.ids)).await?;
+            match response.generated_id {
                 Some(id) => read(id.into()),
-                None => read(one(&answer)?.into()),
+                None => read(one(&response)?.into()),
             }
         }
         (Table::Accounts(bank), "read") => {
@@ -65,7 +65,7 @@ pub(super) async fn execute(
         }
         (Table::Accounts(bank), _) => {
             let [from, to, amount] =
-                ["from", "to", "amount"].map(|name| asked.value[name].as_i64().unwrap_or(0));
+                ["from", "to", "amount"].map(|name| invocation.value[name].as_i64().unwrap_or(0));
             on.begin().await?;
             let known = accounts(on, &tables.accounts, key).await?;
             let balance = |account| {
@@ -87,34 +87,41 @@ pub(super) async fn execute(
                 }
             }
             on.commit().await?;
-            done(asked, moves)
+            done(invocation, moves)
         }
-        (Table::Locks { expiry_ms, fencing }, _) => lock(on, tables, key, asked, expiry_ms, fencing).await,
+        (Table::Locks { expiry_ms, fencing }, _) => {
+            lock(on, tables, key, invocation, expiry_ms, fencing).await
+        }
     }
 }
 
-async fn register(on: &mut Transaction<'_>, table: &str, key: &str, asked: &Asked) -> Outcome {
-    match &*asked.f {
+async fn register(on: &mut Transaction<'_>, table: &str, key: &str, invocation: &Invocation) -> Outcome {
+    match &*invocation.f {
         "read" => read(one(&on.run(&select(table, key)).await?)?.into()),
         "cas" => {
-            let from = &asked.value[0];
-            let to = &asked.value[1];
+            let from = &invocation.value[0];
+            let to = &invocation.value[1];
             let key = quoted(key);
             let sql = format!("UPDATE {table} SET value = {to} WHERE id = {key} AND value = {from}");
             let changed = on.alone(&sql).await?.changed;
-            done(asked, changed > 0)
+            done(invocation, changed > 0)
         }
         _ => {
-            let value = asked.value.to_string();
+            let value = invocation.value.to_string();
             on.alone(&upsert(on, table, key, &value, &value)).await?;
-            done(asked, true)
+            done(invocation, true)
         }
     }
 }
 
 /// Executes a list-append transaction's steps in order. A single step is sent as one request.
-async fn transaction(on: &mut Transaction<'_>, asked: &Asked, shared: &Shared, stays_open: u32) -> Outcome {
-    let mut steps = asked.value.as_array().cloned().unwrap_or_default();
+async fn transaction(
+    on: &mut Transaction<'_>,
+    invocation: &Invocation,
+    shared: &Shared,
+    stays_open: u32,
+) -> Outcome {
+    let mut steps = invocation.value.as_array().cloned().unwrap_or_default();
     let style = Style::of(on.dialect, &steps);
     let table = &shared.tables.lists;
     if let [only] = &mut steps[..] {
@@ -155,8 +162,8 @@ async fn append(
     is_alone: bool,
 ) -> Result<(), Stop> {
     for sql in lists::append(on.dialect, table, style, &key_of(step), &step[2]) {
-        let answer = if is_alone { on.alone(&sql).await? } else { on.run(&sql).await? };
-        if answer.changed > 0 {
+        let response = if is_alone { on.alone(&sql).await? } else { on.run(&sql).await? };
+        if response.changed > 0 {
             break;
         }
     }
@@ -198,15 +205,15 @@ async fn lock(
     on: &mut Transaction<'_>,
     tables: &Tables,
     key: &str,
-    asked: &Asked,
+    invocation: &Invocation,
     expiry_ms: u64,
     fencing: bool,
 ) -> Outcome {
     let Tables { locks, registers, .. } = tables;
     let id = quoted(key);
-    let number = &asked.value;
+    let number = &invocation.value;
     let now = on.dialect.now();
-    match &*asked.f {
+    match &*invocation.f {
         "acquire" => {
             on.begin().await?;
             let expires = format!("{now} + {expiry_ms}");
@@ -222,14 +229,14 @@ async fn lock(
             let token = on.run(&format!("SELECT token FROM {locks} WHERE id = {id}")).await?;
             on.commit().await?;
             if changed == 0 || !fencing {
-                return done(asked, changed > 0);
+                return done(invocation, changed > 0);
             }
-            Ok(Answered { value: asked.value.clone(), result: Some(one(&token)?.into()) })
+            Ok(Completion { value: invocation.value.clone(), result: Some(one(&token)?.into()) })
         }
         "release" => {
             let sql = format!("UPDATE {locks} SET expires = 0 WHERE id = {id} AND holder = {number}");
             let changed = on.alone(&sql).await?.changed;
-            done(asked, changed > 0)
+            done(invocation, changed > 0)
         }
         _ => {
             let id = quoted(&format!("{key}-register"));
@@ -243,7 +250,7 @@ async fn lock(
                     format!("UPDATE {registers} SET value = {number} WHERE id = {id} AND value <= {number}");
                 changed = on.alone(&write).await?.changed;
             }
-            done(asked, changed > 0)
+            done(invocation, changed > 0)
         }
     }
 }
@@ -264,31 +271,31 @@ fn upsert(on: &Transaction<'_>, table: &str, key: &str, new: &str, changed: &str
 
 /// Builds the outcome of a completed write. Its result is `false` if it had no effect.
 #[expect(clippy::unnecessary_wraps, reason = "it is the last expression of ops that can fail")]
-fn done(asked: &Asked, took_effect: bool) -> Outcome {
-    Ok(Answered { value: asked.value.clone(), result: (!took_effect).then_some(Value::Bool(false)) })
+fn done(invocation: &Invocation, took_effect: bool) -> Outcome {
+    Ok(Completion { value: invocation.value.clone(), result: (!took_effect).then_some(Value::Bool(false)) })
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "it is the last expression of ops that can fail")]
 fn read(value: Value) -> Outcome {
-    Ok(Answered { value, result: None })
+    Ok(Completion { value, result: None })
 }
 
-fn text(answer: &Answer) -> Option<&str> {
-    answer.rows.first()?.first()?.as_deref()
+fn text(response: &QueryResponse) -> Option<&str> {
+    response.rows.first()?.first()?.as_deref()
 }
 
 /// Parses the first column of the first row as an integer. Returns `None` if there is no row or the value is
 /// NULL.
-fn one(answer: &Answer) -> Result<Option<i64>, Stop> {
-    text(answer).map(|text| text.parse().map_err(|_| wrong(text))).transpose()
+fn one(response: &QueryResponse) -> Result<Option<i64>, Stop> {
+    text(response).map(|text| text.parse().map_err(|_| wrong(text))).transpose()
 }
 
-fn numbers(answer: &Answer) -> Result<Vec<Vec<i64>>, Stop> {
+fn numbers(response: &QueryResponse) -> Result<Vec<Vec<i64>>, Stop> {
     let number = |text: &Option<String>| {
         let text = text.as_deref().unwrap_or("NULL");
         text.parse().map_err(|_| wrong(text))
     };
-    answer.rows.iter().map(|row| row.iter().map(number).collect()).collect()
+    response.rows.iter().map(|row| row.iter().map(number).collect()).collect()
 }
 
 fn wrong(found: &str) -> Stop {

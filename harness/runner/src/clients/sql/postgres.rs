@@ -21,7 +21,7 @@ use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::channel_binding;
-use super::session::{Answer, Failure, Session};
+use super::session::{Failure, QueryResponse, Session};
 use crate::connection::{Login, Secured, Stream, Transport};
 
 /// The maximum size of an incoming message, in bytes.
@@ -36,7 +36,7 @@ pub(super) struct Connection {
 }
 
 impl Session for Connection {
-    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Answer, Failure>> {
+    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<QueryResponse, Failure>> {
         self.query(sql).boxed()
     }
 }
@@ -102,8 +102,8 @@ impl Connection {
                 Message::AuthenticationSaslContinue(body) => {
                     let client = scram.as_mut().ok_or_else(unexpected)?;
                     client.update(body.data())?;
-                    let answer = client.message().to_vec();
-                    self.send(|out| frontend::sasl_response(&answer, out)).await?;
+                    let response = client.message().to_vec();
+                    self.send(|out| frontend::sasl_response(&response, out)).await?;
                 }
                 Message::AuthenticationSaslFinal(body) => {
                     scram.as_mut().ok_or_else(unexpected)?.finish(body.data())?;
@@ -120,9 +120,9 @@ impl Connection {
     }
 
     /// Sends one request and reads the whole response.
-    async fn query(&mut self, sql: &str) -> Result<Answer, Failure> {
+    async fn query(&mut self, sql: &str) -> Result<QueryResponse, Failure> {
         self.send(|out| frontend::query(sql, out)).await?;
-        let mut answer = Answer::default();
+        let mut response = QueryResponse::default();
         let mut rejected = None;
         loop {
             let message = match self.receive().await {
@@ -131,26 +131,26 @@ impl Connection {
             };
             match message {
                 Message::RowDescription(body) => {
-                    answer.columns = body.fields().map(|field| Ok(field.name().to_owned())).collect()?;
+                    response.columns = body.fields().map(|field| Ok(field.name().to_owned())).collect()?;
                 }
-                Message::DataRow(row) => answer.rows.push(texts(&row)?),
+                Message::DataRow(row) => response.rows.push(texts(&row)?),
                 Message::CommandComplete(body) => {
                     let tag = body.tag()?;
                     // The tag ends with the row count, as in `UPDATE 1`. `BEGIN` and `COMMIT` have no count.
                     if let Some(count) = tag.rsplit(' ').next().and_then(|count| count.parse().ok()) {
-                        answer.changed = count;
+                        response.changed = count;
                     }
                     // The server responds to `COMMIT` with `ROLLBACK` if the transaction had already failed.
-                    answer.is_rollback = tag == "ROLLBACK";
+                    response.is_rollback = tag == "ROLLBACK";
                 }
                 Message::NoticeResponse(body) => {
                     let mut notice = texts_of(body.fields());
                     if notice.get(&b'V').is_some_and(|severity| severity == "WARNING") {
-                        answer.warning = notice.remove(&b'M');
+                        response.warning = notice.remove(&b'M');
                     }
                 }
                 Message::ErrorResponse(body) => rejected = Some(rejection(body.fields())),
-                Message::ReadyForQuery(_) => return rejected.map_or(Ok(answer), Err),
+                Message::ReadyForQuery(_) => return rejected.map_or(Ok(response), Err),
                 _ => {}
             }
         }

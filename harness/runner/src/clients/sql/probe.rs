@@ -74,7 +74,7 @@ impl Probe {
 pub(super) async fn value(session: &mut dyn Session, sql: &str) -> Result<Option<String>, Failure> {
     match session.run(sql).await {
         Err(Failure::Rejected { .. }) => Ok(None),
-        answer => Ok(answer?.rows.into_iter().flatten().flatten().next_back()),
+        response => Ok(response?.rows.into_iter().flatten().flatten().next_back()),
     }
 }
 

@@ -8,12 +8,12 @@ use futures_util::future::BoxFuture;
 pub(super) trait Session: Send + Sync {
     /// Sends one request: a statement, or several with semicolons between them. After a [`Failure::Lost`] the
     /// session cannot be used any more.
-    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Answer, Failure>>;
+    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<QueryResponse, Failure>>;
 }
 
 /// The response to a request. At most one of the request's statements reads or changes rows.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Answer {
+pub(super) struct QueryResponse {
     /// The names of the columns.
     pub(super) columns: Vec<String>,
     /// The result rows, with each value as a string, or `None` for NULL.

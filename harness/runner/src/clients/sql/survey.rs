@@ -3,7 +3,7 @@
 
 use super::dialect::Dialect;
 use super::open;
-use super::session::{Answer, Failure, Session};
+use super::session::{Failure, QueryResponse, Session};
 use super::setup::{QUERY_TIMEOUT, within};
 use crate::cluster::interface::client_entry::{Survey, Surveyed};
 use crate::connection::Login;
@@ -62,8 +62,8 @@ async fn of_postgres(session: &mut dyn Session) -> Result<Survey, Failure> {
     let mut survey = Survey::default();
     for Hazard { what, query, effect } in IN_POSTGRES {
         match session.run(query).await {
-            Ok(answer) => {
-                let names = answer.rows.into_iter().flatten().flatten();
+            Ok(response) => {
+                let names = response.rows.into_iter().flatten().flatten();
                 survey.hazards.extend(names.map(|name| format!("the {what} `{name}` {effect}")));
             }
             // Skip this check if the catalog table is missing, as in older PostgreSQL versions and some
@@ -140,11 +140,14 @@ pub(super) async fn is_on(session: &mut dyn Session, query: &str) -> Result<bool
 }
 
 /// Tries the statements in order, and returns the result of the first one that the server accepts.
-async fn first_allowed(session: &mut dyn Session, statements: &[&str]) -> Result<Option<Answer>, Failure> {
+async fn first_allowed(
+    session: &mut dyn Session,
+    statements: &[&str],
+) -> Result<Option<QueryResponse>, Failure> {
     for statement in statements {
         match session.run(statement).await {
             Err(Failure::Rejected { .. }) => {}
-            answer => return answer.map(Some),
+            response => return response.map(Some),
         }
     }
     Ok(None)

@@ -5,16 +5,16 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use checker::register::{Op, Ret};
-use history::{Answered, Asked, Outcome};
+use history::{Completion, Invocation, Outcome};
 use serde_json::{Value, json};
 use workload::sql::{Table, Terms};
 use workload::{PATIENCE, Registers};
 
-use super::session::Answer;
+use super::session::QueryResponse;
 use super::*;
 use crate::execution::open_op as execution;
 
-type Script = VecDeque<Result<Answer, Failure>>;
+type Script = VecDeque<Result<QueryResponse, Failure>>;
 
 /// A mock session that returns scripted responses and records the statements.
 struct Scripted {
@@ -23,25 +23,25 @@ struct Scripted {
 }
 
 impl Session for Scripted {
-    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Answer, Failure>> {
+    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<QueryResponse, Failure>> {
         self.statements.lock().unwrap().push(sql.to_owned());
-        let answer = self.answers.pop_front().unwrap_or_else(|| Ok(Answer::default()));
-        async { answer }.boxed()
+        let response = self.answers.pop_front().unwrap_or_else(|| Ok(QueryResponse::default()));
+        async { response }.boxed()
     }
 }
 
-fn rejected(code: &str) -> Result<Answer, Failure> {
+fn rejected(code: &str) -> Result<QueryResponse, Failure> {
     Err(Failure::Rejected { code: code.to_owned(), message: "why".to_owned() })
 }
 
-fn lost() -> Result<Answer, Failure> {
+fn lost() -> Result<QueryResponse, Failure> {
     Err(Failure::Lost("the connection is gone".to_owned()))
 }
 
 /// Creates a client with a scripted session. Also returns the log of its statements.
-fn client(dialect: Dialect, answers: impl Into<Script>) -> (Client, Arc<Mutex<Vec<String>>>) {
+fn client(dialect: Dialect, responses: impl Into<Script>) -> (Client, Arc<Mutex<Vec<String>>>) {
     let statements = Arc::default();
-    let session = Scripted { answers: answers.into(), statements: Arc::clone(&statements) };
+    let session = Scripted { answers: responses.into(), statements: Arc::clone(&statements) };
     let address = ([127, 0, 0, 1], 9).into();
     let login = POSTGRES.default_account().unwrap().into();
     (
@@ -60,7 +60,7 @@ fn client(dialect: Dialect, answers: impl Into<Script>) -> (Client, Arc<Mutex<Ve
 #[tokio::test]
 async fn change_failed_only_if_the_server_says_so() {
     let cas = Op::Cas { from: 1, to: 2 };
-    for (op, answer, expected, session_stays) in [
+    for (op, response, expected, session_stays) in [
         (Op::Write(1), rejected("40001"), "fail", true),
         (Op::Write(1), rejected("57014"), "info", true), // cancelled: perhaps while it waited for a replica
         (Op::Write(1), rejected("0A000"), "fail", true), // a replica was asked for the level serializable
@@ -68,43 +68,45 @@ async fn change_failed_only_if_the_server_says_so() {
         (Op::Write(1), lost(), "info", false),
         (
             Op::Write(1),
-            Ok(Answer { warning: Some("not replicated".to_owned()), ..Answer::default() }),
+            Ok(QueryResponse { warning: Some("not replicated".to_owned()), ..QueryResponse::default() }),
             "info",
             false,
         ),
-        (cas, Ok(Answer { changed: 1, ..Answer::default() }), "ok", true),
+        (cas, Ok(QueryResponse { changed: 1, ..QueryResponse::default() }), "ok", true),
         (Op::Read, lost(), "fail", false),
         (Op::Read, rejected("57014"), "fail", true),
     ] {
-        let (mut client, _) = client(Dialect::Postgres, [answer.clone()]);
-        let outcome = execution::ask(&mut client, &Registers::cas_register(), None, &op).await.unwrap();
+        let (mut client, _) = client(Dialect::Postgres, [response.clone()]);
+        let outcome = execution::perform(&mut client, &Registers::cas_register(), None, &op).await.unwrap();
         let word = match outcome {
             Outcome::Ok(_) => "ok",
             Outcome::Fail(_) => "fail",
             Outcome::Info(_) => "info",
         };
-        assert_eq!((word, client.session.is_some()), (expected, session_stays), "{op:?}: {answer:?}");
+        assert_eq!((word, client.session.is_some()), (expected, session_stays), "{op:?}: {response:?}");
     }
 }
 
 #[tokio::test]
 async fn value_that_no_client_wrote_is_a_violation() {
-    let row = |text: &str| Ok(Answer { rows: vec![vec![Some(text.to_owned())]], ..Answer::default() });
+    let row = |text: &str| {
+        Ok(QueryResponse { rows: vec![vec![Some(text.to_owned())]], ..QueryResponse::default() })
+    };
     let (mut client, _) = client(Dialect::Postgres, [row("7"), row("seven")]);
-    let mut ask = async || execution::ask(&mut client, &Registers::register(), None, &Op::Read).await;
+    let mut ask = async || execution::perform(&mut client, &Registers::register(), None, &Op::Read).await;
     assert_eq!(ask().await, Ok(Outcome::Ok(Ret::Value(Some(7)))));
     assert!(matches!(ask().await, Err(ClientError::InvalidResponse(_))));
 }
 
 /// Executes a transaction with these steps. An error comes with a flag that is true if the outcome is
 /// unknown.
-async fn transaction(client: &mut Client, steps: Value) -> Result<Answered, (Failure, bool)> {
+async fn transaction(client: &mut Client, steps: Value) -> Result<Completion, (Failure, bool)> {
     let (session, level) = (client.session.as_deref_mut().unwrap(), Isolation::Serializable);
     let mut transaction =
         Transaction::new(session, client.dialect, level, Instant::now() + PATIENCE, PATIENCE);
     let terms = Terms { table: Table::Lists, isolation: level, stays_open: 0 };
-    let asked = Asked { f: "txn".to_owned(), value: steps };
-    let done = ops::execute(&mut transaction, &terms, "", &asked, &client.shared).await;
+    let invocation = Invocation { f: "txn".to_owned(), value: steps };
+    let done = ops::execute(&mut transaction, &terms, "", &invocation, &client.shared).await;
     done.map_err(|stop| match stop {
         Stop::Failure(failure) => (failure.clone(), transaction.is_in_doubt(&failure)),
         Stop::Invalid(response) => panic!("{response:?}"),
@@ -113,9 +115,9 @@ async fn transaction(client: &mut Client, steps: Value) -> Result<Answered, (Fai
 
 #[tokio::test]
 async fn transaction_is_in_doubt_only_from_its_commit_on() {
-    let fine = || Ok(Answer::default());
-    let rolled_back = Ok(Answer { is_rollback: true, ..Answer::default() });
-    for (answers, in_doubt) in [
+    let fine = || Ok(QueryResponse::default());
+    let rolled_back = Ok(QueryResponse { is_rollback: true, ..QueryResponse::default() });
+    for (responses, in_doubt) in [
         (vec![lost()], false),
         (vec![fine(), lost()], false),
         (vec![fine(), fine(), lost()], false),
@@ -124,15 +126,15 @@ async fn transaction_is_in_doubt_only_from_its_commit_on() {
         (vec![fine(), fine(), fine(), rejected("XX000")], true),
         (vec![fine(), fine(), fine(), rolled_back], false),
     ] {
-        let (mut client, _) = client(Dialect::Postgres, answers.clone());
+        let (mut client, _) = client(Dialect::Postgres, responses.clone());
         let done = transaction(&mut client, json!([["r", "x", null], ["append", "y", 4]])).await;
-        assert_eq!(done.unwrap_err().1, in_doubt, "{answers:?}");
+        assert_eq!(done.unwrap_err().1, in_doubt, "{responses:?}");
     }
 }
 
 #[tokio::test]
 async fn reports_show_the_statements_that_were_sent() {
-    let list = Ok(Answer { rows: vec![vec![Some(" 1 2".to_owned())]], ..Answer::default() });
+    let list = Ok(QueryResponse { rows: vec![vec![Some(" 1 2".to_owned())]], ..QueryResponse::default() });
     for dialect in [Dialect::Postgres, Dialect::MySql] {
         for steps in [
             json!([["r", "x", null], ["append", "y", 4]]),
@@ -159,7 +161,7 @@ async fn single_statement_names_its_level_and_rolls_back() {
     for dialect in [Dialect::Postgres, Dialect::MySql] {
         for op in [Op::Read, Op::Write(1), Op::Cas { from: 1, to: 2 }] {
             let (mut client, sent) = client(dialect, [rejected("40001")]);
-            execution::ask(&mut client, &Registers::cas_register(), None, &op).await.unwrap();
+            execution::perform(&mut client, &Registers::cas_register(), None, &op).await.unwrap();
             let sent = sent.lock().unwrap();
             assert!(sent[0].contains("ISOLATION LEVEL SERIALIZABLE; "), "{sent:?}");
             assert_eq!(sent[1..], ["ROLLBACK"]);

@@ -8,7 +8,7 @@ use workload::Isolation;
 use workload::store::InvalidResponse;
 
 use super::dialect::Dialect;
-use super::session::{Answer, Failure, Session};
+use super::session::{Failure, QueryResponse, Session};
 
 /// Runs one op's statements on a session, and tracks whether they may have committed.
 pub(super) struct Transaction<'a> {
@@ -67,39 +67,39 @@ impl<'a> Transaction<'a> {
 
     /// Runs a statement in the open transaction. If none is open, wraps the statement in a transaction of its
     /// own. Use `alone` for such a statement if it writes.
-    pub(super) async fn run(&mut self, sql: &str) -> Result<Answer, Failure> {
+    pub(super) async fn run(&mut self, sql: &str) -> Result<QueryResponse, Failure> {
         if self.is_open {
             return self.send(sql).await;
         }
         // Mark the transaction as open until the request succeeds, because an error skips the request's
         // `COMMIT`.
         self.is_open = true;
-        let answer = self.send(&self.dialect.single(self.level, sql)).await?;
+        let response = self.send(&self.dialect.single(self.level, sql)).await?;
         self.is_open = false;
-        Ok(answer)
+        Ok(response)
     }
 
-    async fn send(&mut self, sql: &str) -> Result<Answer, Failure> {
+    async fn send(&mut self, sql: &str) -> Result<QueryResponse, Failure> {
         let late = |_| Failure::Lost(format!("no response within {:?}", self.limit));
         timeout_at(self.deadline, self.session.run(sql)).await.map_err(late)?
     }
 
     /// Runs a statement that commits: a single write in its own transaction, or `COMMIT`.
-    pub(super) async fn alone(&mut self, sql: &str) -> Result<Answer, Failure> {
+    pub(super) async fn alone(&mut self, sql: &str) -> Result<QueryResponse, Failure> {
         self.may_have_committed = true;
-        let answer = self.run(sql).await?;
-        match answer.warning {
+        let response = self.run(sql).await?;
+        match response.warning {
             // Treat a warning as an unknown outcome. If the wait for a synchronous replica is cancelled,
             // PostgreSQL commits locally and only warns.
             Some(warning) => Err(Failure::Lost(format!("committed with a warning: {warning}"))),
-            None => Ok(answer),
+            None => Ok(response),
         }
     }
 
     pub(super) async fn commit(&mut self) -> Result<(), Failure> {
-        let answer = self.alone("COMMIT").await?;
+        let response = self.alone("COMMIT").await?;
         self.is_open = false;
-        if answer.is_rollback {
+        if response.is_rollback {
             self.may_have_committed = false;
             return Err(Failure::RolledBack("the transaction had failed before its commit"));
         }

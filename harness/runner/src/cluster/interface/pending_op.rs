@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use history::{Answered, Asked, Key, Outcome};
+use history::{Completion, Invocation, Key, Outcome};
 use workload::application::RETRY_OF;
 use workload::redis::{Command, Dialect, Reply as RedisReply};
 use workload::sql::Terms;
@@ -48,13 +48,13 @@ pub(crate) enum Cause {
 /// An op and its outcome, in the types of its workload.
 pub(crate) trait TypedOp: Any + Send {
     /// Returns the key and the op as they appear in the history.
-    fn asked(&self) -> (Option<&Key>, Asked);
+    fn invocation(&self) -> (Option<&Key>, Invocation);
 
     /// True if the op [terminates the client](workload::Workload::ends_client) instead of sending a request.
     fn ends_client(&self) -> bool;
 
     /// Records `ok` with a result in the history's format.
-    fn succeed(&mut self, answer: &Answered) -> Result<(), ClientError>;
+    fn succeed(&mut self, completion: &Completion) -> Result<(), ClientError>;
 
     /// Records `fail` or `info`.
     fn end_without_result(&mut self, outcome: Outcome<Infallible>);
@@ -102,24 +102,24 @@ impl PendingOp {
     }
 
     /// Returns the key and the op to send to the system.
-    pub(crate) fn asked(&self) -> (Option<&Key>, Asked) {
-        let (key, mut asked) = self.typed.asked();
+    pub(crate) fn invocation(&self) -> (Option<&Key>, Invocation) {
+        let (key, mut invocation) = self.typed.invocation();
         // Remove the retry marker, which is only for the history. To the system, a retry must look like the
         // first attempt.
-        if let Some(arguments) = asked.value.as_object_mut() {
+        if let Some(arguments) = invocation.value.as_object_mut() {
             arguments.shift_remove(RETRY_OF);
         }
         if let Some(secrets) = &self.secrets {
-            secrets.reveal(&mut asked.value);
+            secrets.reveal(&mut invocation.value);
         }
-        (key, asked)
+        (key, invocation)
     }
 
     /// Records `ok` with a result in the history's format. Returns an error if the result is impossible for
     /// this op. The error says whether the node or the client program is at fault.
-    pub(crate) fn answered(&mut self, answer: &Answered) -> Result<(), ClientError> {
-        let answer = self.concealed(answer);
-        self.typed.succeed(&answer)
+    pub(crate) fn record_completion(&mut self, completion: &Completion) -> Result<(), ClientError> {
+        let response = self.concealed(completion);
+        self.typed.succeed(&response)
     }
 
     /// Records `fail`: the op definitely didn't happen.
@@ -167,16 +167,16 @@ impl PendingOp {
     }
 
     /// Replaces the secrets in a response with placeholders, so that it can be recorded in the history.
-    fn concealed<'a>(&self, answer: &'a Answered) -> Cow<'a, Answered> {
-        let Some(secrets) = &self.secrets else { return Cow::Borrowed(answer) };
-        let mut answer = answer.clone();
-        answer.result.iter_mut().for_each(|result| secrets.conceal(result));
-        if answer.value == self.asked().1.value {
-            answer.value = self.typed.asked().1.value;
+    fn concealed<'a>(&self, response: &'a Completion) -> Cow<'a, Completion> {
+        let Some(secrets) = &self.secrets else { return Cow::Borrowed(response) };
+        let mut response = response.clone();
+        response.result.iter_mut().for_each(|result| secrets.conceal(result));
+        if response.value == self.invocation().1.value {
+            response.value = self.typed.invocation().1.value;
         } else {
-            secrets.conceal(&mut answer.value);
+            secrets.conceal(&mut response.value);
         }
-        Cow::Owned(answer)
+        Cow::Owned(response)
     }
 
     fn concealed_error(&self, why: String) -> String {

@@ -152,7 +152,7 @@ pub trait Client: Send {
     /// # Errors
     /// Returns an error if the response is impossible for this operation, or if a client program violates its
     /// protocol.
-    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>>;
+    fn perform<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>>;
 
     /// Pauses the client until its next operation. Its background work, such as renewing a lease, is paused
     /// too.

@@ -23,7 +23,7 @@ use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::cluster_server::{self, ClusterServer};
-use workload::redis::{Answer, Reply};
+use workload::redis::{RedisResponse, Reply};
 
 use super::{Membership, Removed};
 use crate::clients::redis::{cache, resp};
@@ -274,7 +274,7 @@ async fn serve_cache(listener: TcpListener, n2: SocketAddr, commands: mpsc::Send
     loop {
         let (mut stream, _) = listener.accept().await.unwrap();
         let received = resp::receive(&mut stream, &mut BytesMut::new()).await;
-        let Ok(Answer::Reply(Reply::List(words))) = received else { continue };
+        let Ok(RedisResponse::Reply(Reply::List(words))) = received else { continue };
         let words = words.iter().map(|word| match word {
             Reply::Text(text) => String::from_utf8_lossy(text),
             other => panic!("{other:?} is not a word"),
@@ -293,16 +293,16 @@ async fn serve_cache(listener: TcpListener, n2: SocketAddr, commands: mpsc::Send
 /// A mock of etcd's membership API. A new member gets the ID 8.
 struct EtcdMembers(Mutex<Vec<pb::Member>>);
 
-type Answered<T> = Result<Response<T>, Status>;
+type GrpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl cluster_server::Cluster for EtcdMembers {
-    async fn member_list(&self, _: Request<pb::MemberListRequest>) -> Answered<pb::MemberListResponse> {
+    async fn member_list(&self, _: Request<pb::MemberListRequest>) -> GrpcResult<pb::MemberListResponse> {
         let members = self.0.lock().unwrap().clone();
         Ok(Response::new(pb::MemberListResponse { members, ..Default::default() }))
     }
 
-    async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Answered<pb::MemberAddResponse> {
+    async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> GrpcResult<pb::MemberAddResponse> {
         let pb::MemberAddRequest { peer_urls, is_learner } = request.into_inner();
         self.0.lock().unwrap().push(pb::Member { id: 8, peer_urls, is_learner, ..Default::default() });
         Ok(Response::new(pb::MemberAddResponse::default()))
@@ -311,7 +311,7 @@ impl cluster_server::Cluster for EtcdMembers {
     async fn member_remove(
         &self,
         request: Request<pb::MemberRemoveRequest>,
-    ) -> Answered<pb::MemberRemoveResponse> {
+    ) -> GrpcResult<pb::MemberRemoveResponse> {
         self.0.lock().unwrap().retain(|member| member.id != request.get_ref().id);
         Ok(Response::new(pb::MemberRemoveResponse::default()))
     }
@@ -319,12 +319,15 @@ impl cluster_server::Cluster for EtcdMembers {
     async fn member_promote(
         &self,
         _: Request<pb::MemberPromoteRequest>,
-    ) -> Answered<pb::MemberPromoteResponse> {
+    ) -> GrpcResult<pb::MemberPromoteResponse> {
         self.0.lock().unwrap()[0].is_learner = false;
         Ok(Response::new(pb::MemberPromoteResponse::default()))
     }
 
-    async fn member_update(&self, _: Request<pb::MemberUpdateRequest>) -> Answered<pb::MemberUpdateResponse> {
+    async fn member_update(
+        &self,
+        _: Request<pb::MemberUpdateRequest>,
+    ) -> GrpcResult<pb::MemberUpdateResponse> {
         Err(Status::unimplemented("members keep their address"))
     }
 }

@@ -111,9 +111,9 @@ impl Request {
         // Hold the stdout lock until the response arrives, so that no other thread can receive it.
         let mut output = io::stdout().lock();
         writeln!(output, "{REQUEST}{}", serde_json::to_string(self)?)?;
-        let mut answer = String::new();
-        io::stdin().read_line(&mut answer)?;
-        Ok(serde_json::from_str(&answer)?)
+        let mut response = String::new();
+        io::stdin().read_line(&mut response)?;
+        Ok(serde_json::from_str(&response)?)
     }
 }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use nemesis::{Fault, Kind, NodeId, Nodes, Role, Time};
 use report::{Coverage, Fact, InjectedFault};
 
-use self::op_log::{Answer, LoggedOp, OpLog, Phase};
+use self::op_log::{LoggedOp, LoggedOutcome, OpLog, Phase};
 use super::play::Played;
 use crate::cluster::leaders::LeaderChange;
 use crate::settings::layout::Layout;
@@ -141,7 +141,7 @@ pub(super) fn tried(
     }
 
     // Count the ops that show that the system worked.
-    let successes = log.all().iter().filter(|op| op.answer == Answer::Success);
+    let successes = log.all().iter().filter(|op| op.outcome == LoggedOutcome::Success);
     if let Some((_, healed)) = played.span() {
         let is_effective = |time| faults.iter().any(|fault| fault.is_active_at(time));
         let during = count_ops(successes.clone(), |op| op.phase == Phase::Fault && is_effective(op.began));

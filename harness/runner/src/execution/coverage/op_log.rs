@@ -21,7 +21,7 @@ const BEFORE_STATUS: [&str; 5] = ["", "http", "status", "code", "error"];
 
 /// The outcome of an op.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum LoggedOutcome {
     Success,
     /// The system rejected the op because of its data, for example because a seat is taken.
     Rejection,
@@ -77,10 +77,10 @@ pub(crate) struct LoggedOp {
     /// queue does neither.
     pub(crate) is_read: bool,
     pub(crate) phase: Phase,
-    pub(crate) answer: Answer,
-    /// True if `answer` is a failure that only reports a conflict, such as a serialization failure.
+    pub(crate) outcome: LoggedOutcome,
+    /// True if `outcome` is a failure that only reports a conflict, such as a serialization failure.
     pub(crate) is_conflict: bool,
-    /// True if `answer` is unknown only because the success came too late, as for a lock that may have
+    /// True if `outcome` is unknown only because the success came too late, as for a lock that may have
     /// expired in the meantime.
     pub(crate) is_late_success: bool,
     /// The number of ops that this entry represents. It is 1 unless old entries were
@@ -94,11 +94,11 @@ impl LoggedOp {
     }
 
     fn is_error(&self) -> bool {
-        matches!(self.answer, Answer::Failure(_) | Answer::Unknown)
+        matches!(self.outcome, LoggedOutcome::Failure(_) | LoggedOutcome::Unknown)
     }
 
     pub(crate) fn has_written(&self) -> bool {
-        self.is_write && self.answer == Answer::Success
+        self.is_write && self.outcome == LoggedOutcome::Success
     }
 }
 
@@ -121,7 +121,7 @@ impl Rejections {
         }
         // Include `is_write` in the key, because read-only and writing transactions have the same name.
         let place = (op.name, op.is_write, op.node);
-        if op.answer == Answer::Success {
+        if op.outcome == LoggedOutcome::Success {
             for reason in self.recent.entry(place).or_default().drain() {
                 let key = (op.name, reason);
                 if self.alternations.len() < MAX_REASONS || self.alternations.contains_key(&key) {
@@ -129,7 +129,7 @@ impl Rejections {
                     *count = count.saturating_add(1);
                 }
             }
-        } else if let Answer::Failure(reason) = op.answer
+        } else if let LoggedOutcome::Failure(reason) = op.outcome
             && let Some(reasons) = self.recent.get_mut(&place)
             && reasons.len() < MAX_REASONS
         {
@@ -139,12 +139,12 @@ impl Rejections {
 
     /// True if the op succeeded, or was rejected because of its data.
     pub(super) fn is_served(&self, op: &LoggedOp) -> bool {
-        match op.answer {
-            Answer::Success | Answer::Rejection => true,
-            Answer::Failure(reason) => {
+        match op.outcome {
+            LoggedOutcome::Success | LoggedOutcome::Rejection => true,
+            LoggedOutcome::Failure(reason) => {
                 self.alternations.get(&(op.name, reason)) >= Some(&ENOUGH_ALTERNATIONS)
             }
-            Answer::Unknown => false,
+            LoggedOutcome::Unknown => false,
         }
     }
 }
@@ -189,7 +189,7 @@ impl OpLog {
     /// password such as `replica` may have been redacted from `error`.
     pub(crate) fn push_redacted(&mut self, op: LoggedOp, error: Option<&str>, original_error: &str) {
         let response = error.unwrap_or("rejected");
-        if op.answer != Answer::Success {
+        if op.outcome != LoggedOutcome::Success {
             let name = &mut self.names[op.name];
             let last = if op.is_error() { &mut name.last_error } else { &mut name.last_rejection };
             response.clone_into(last);

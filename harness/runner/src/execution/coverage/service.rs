@@ -13,7 +13,7 @@ use std::time::Duration;
 use history::text::count;
 use nemesis::{NodeId, Nodes, Time};
 
-use super::op_log::{Answer, OpLog};
+use super::op_log::{LoggedOutcome, OpLog};
 use super::service_record::{Baseline, Group, Service, ServiceRecord};
 
 /// The number of consecutive failures needed to conclude that a kind of op or a node has stopped working.
@@ -267,11 +267,11 @@ impl Requirement<'_> {
 
     fn last_error(&self, service: &Service, cause: Cause, log: &OpLog) -> String {
         let Some(failed) = service.last_failed else { return String::new() };
-        if failed.answer == Answer::Rejection {
+        if failed.outcome == LoggedOutcome::Rejection {
             return format!("{:.200}", log.last_rejection(failed.name));
         }
         let may_be_rejection = self.has_plain_rejections
-            && matches!(failed.answer, Answer::Failure(_))
+            && matches!(failed.outcome, LoggedOutcome::Failure(_))
             && cause != Cause::Rejections;
         let hint =
             if may_be_rejection { " (if the data caused it, the client must add `refused`)" } else { "" };

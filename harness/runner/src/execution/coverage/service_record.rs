@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use nemesis::{NodeId, Time};
 
-use super::op_log::{Answer, LoggedOp, Phase};
+use super::op_log::{LoggedOp, LoggedOutcome, Phase};
 
 /// The number of recent outcomes used to decide whether an op's test data has run out, as when all seats are
 /// sold.
@@ -144,7 +144,7 @@ impl Service {
     }
 
     fn observe(&mut self, op: &LoggedOp, is_served: bool) {
-        let is_success = op.answer == Answer::Success;
+        let is_success = op.outcome == LoggedOutcome::Success;
         if is_success {
             self.note_success(op.began);
         } else {
@@ -158,7 +158,7 @@ impl Service {
             self.errors += counts;
             if op.is_conflict {
                 self.conflicts += counts;
-            } else if op.phase == Phase::Calm && matches!(op.answer, Answer::Failure(_)) {
+            } else if op.phase == Phase::Calm && matches!(op.outcome, LoggedOutcome::Failure(_)) {
                 self.conflicts = 0;
                 if self.rejections > 0 {
                     self.failures_among_rejections += 1;

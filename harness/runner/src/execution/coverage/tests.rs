@@ -10,7 +10,7 @@ use workload::application::OpSpec;
 use workload::registry::{self, Choice, Definition, Visitor};
 use workload::{ClientSlots, Turn, Workload};
 
-use super::op_log::Answer::{Rejection, Success, Unknown};
+use super::op_log::LoggedOutcome::{Rejection, Success, Unknown};
 use super::op_log::{LoggedOp, Reason};
 use super::service::{Cause, Gap, Requirement};
 use super::symptoms::symptom;
@@ -20,25 +20,25 @@ use crate::settings::layout::Ports;
 /// The name of an op, and whether it is a write.
 type Op = (String, bool);
 
-type Behaviour = fn(&Op) -> Answer;
+type Behaviour = fn(&Op) -> LoggedOutcome;
 
 fn write() -> Op {
     ("book".to_owned(), true)
 }
 
-fn failure(text: &str) -> Answer {
-    Answer::Failure(Reason::of(text))
+fn failure(text: &str) -> LoggedOutcome {
+    LoggedOutcome::Failure(Reason::of(text))
 }
 
 /// Returns the failure that a [`Recording`] marks as a conflict.
-fn conflict() -> Answer {
+fn conflict() -> LoggedOutcome {
     failure("could not serialize access")
 }
 
 const REPLICA: &str = "not the primary";
 
 /// Returns the failure with which a node says that it is a replica.
-fn replica() -> Answer {
+fn replica() -> LoggedOutcome {
     failure(REPLICA)
 }
 
@@ -57,7 +57,7 @@ struct Recording {
 }
 
 impl Recording {
-    fn op(&mut self, node: u16, (name, is_write): &Op, answer: Answer) {
+    fn op(&mut self, node: u16, (name, is_write): &Op, outcome: LoggedOutcome) {
         let began = self.now;
         self.now = began.after(Duration::from_millis(10));
         let op = LoggedOp {
@@ -69,25 +69,25 @@ impl Recording {
             is_write: *is_write,
             is_read: !is_write && name != "ping",
             phase: if self.fault.is_none() || self.healed.is_some() { Phase::Calm } else { Phase::Fault },
-            answer,
-            is_conflict: answer == conflict(),
-            is_late_success: self.is_slow && answer == Unknown,
+            outcome,
+            is_conflict: outcome == conflict(),
+            is_late_success: self.is_slow && outcome == Unknown,
         };
-        self.log.push(op, Some(if answer == replica() { REPLICA } else { "boom" }));
+        self.log.push(op, Some(if outcome == replica() { REPLICA } else { "boom" }));
     }
 
-    /// Records one write at n1 for each outcome in `answers`, and repeats that sequence `times` times.
-    fn writes(&mut self, times: usize, answers: &[Answer]) -> &mut Recording {
-        for answer in answers.repeat(times) {
-            self.op(1, &write(), answer);
+    /// Records one write at n1 for each outcome in `outcomes`, and repeats that sequence `times` times.
+    fn writes(&mut self, times: usize, outcomes: &[LoggedOutcome]) -> &mut Recording {
+        for outcome in outcomes.repeat(times) {
+            self.op(1, &write(), outcome);
         }
         self
     }
 
-    /// Records one write at n2 for each outcome in `answers`, each followed by a successful write at n1.
-    fn competing_writes(&mut self, answers: &[Answer]) -> &mut Recording {
-        for answer in answers {
-            self.op(2, &write(), *answer);
+    /// Records one write at n2 for each outcome in `outcomes`, each followed by a successful write at n1.
+    fn competing_writes(&mut self, outcomes: &[LoggedOutcome]) -> &mut Recording {
+        for outcome in outcomes {
+            self.op(2, &write(), *outcome);
             self.op(1, &write(), Success);
         }
         self
@@ -144,7 +144,7 @@ impl Visitor for Invoked {
         for second in 0..200 {
             let time = Time::seconds(second).0;
             let Turn::Ask { process, node, key, op } = clients.next(time) else { continue };
-            ops.push((op.ask().f, op.is_write()));
+            ops.push((op.invocation().f, op.is_write()));
             for kind in [LineKind::Invoke(op), LineKind::Info(String::new())] {
                 clients.observe(&Observation {
                     index: 0,
@@ -176,7 +176,7 @@ fn system_that_does_nothing_from_some_moment_on_is_never_valid() {
     for entry in registry::entries() {
         let ops = entry.visit(Invoked(Choice::new(entry).with_ops(Arc::new(ops_of_an_application()))));
         let last_write = ops.iter().rposition(|(_, is_write)| *is_write).expect("every workload writes");
-        for (behaviour, answer) in behaviours {
+        for (behaviour, outcome) in behaviours {
             for (moment, has_fault) in itertools::iproduct!([0, last_write / 2, last_write], [false, true]) {
                 let mut run = Recording::default();
                 for op in &ops {
@@ -189,7 +189,7 @@ fn system_that_does_nothing_from_some_moment_on_is_never_valid() {
                     run.op(1, op, Success);
                 }
                 for op in &ops[moment..] {
-                    run.op(1, op, answer(op));
+                    run.op(1, op, outcome(op));
                 }
                 assert_eq!(
                     run.doubt(1, true).is_none(),
@@ -293,10 +293,10 @@ fn node_that_rejects_all_writes_after_a_fault_is_a_doubt_despite_contention() {
 
 #[test]
 fn node_gets_a_head_start_only_if_rejections_cause_its_gap() {
-    let outcome = |answers: &[Answer]| {
+    let outcome = |outcomes: &[LoggedOutcome]| {
         let mut run = Recording::default();
         run.writes(1, &[Success]).op(2, &write(), Success);
-        let gaps = run.inject().heal().competing_writes(answers).gaps(2, false, false);
+        let gaps = run.inject().heal().competing_writes(outcomes).gaps(2, false, false);
         let [gap] = gaps.as_slice() else { panic!("there are {} gaps", gaps.len()) };
         (gap.is_decisive, gap.starved_node)
     };
@@ -331,32 +331,32 @@ fn node_must_accept_a_write_whatever_it_does_instead() {
         &[Rejection, conflict()],
     ];
     let cases = itertools::iproduct!(behaviours, [false, true], [false, true], [false, true], [false, true]);
-    for (answers, is_program, is_application, is_scripted, has_fault) in cases {
+    for (outcomes, is_program, is_application, is_scripted, has_fault) in cases {
         let mut run = Recording { is_scripted, ..Recording::default() };
-        run.competing_writes(&answers.repeat(10));
+        run.competing_writes(&outcomes.repeat(10));
         if has_fault {
             run.inject().heal().writes(1, &[Success]);
         }
         let gaps = run.gaps(2, is_program, is_application);
         let gap = gaps.iter().find(|gap| gap.is_decisive).expect("n2 never served");
-        assert_eq!(gap.unserved_node(), Some(NodeId(2)), "{answers:?}");
+        assert_eq!(gap.unserved_node(), Some(NodeId(2)), "{outcomes:?}");
 
         run.competing_writes(&[Success]);
-        assert!(run.gaps(2, is_program, is_application).is_empty(), "{answers:?}");
+        assert!(run.gaps(2, is_program, is_application).is_empty(), "{outcomes:?}");
     }
 }
 
 #[test]
 fn node_that_never_served_is_asked_again_before_it_counts() {
-    for answer in [Rejection, conflict(), Unknown] {
+    for outcome in [Rejection, conflict(), Unknown] {
         let mut run = Recording::default();
-        run.inject().competing_writes(&[answer; 5]).heal().competing_writes(&[answer]);
+        run.inject().competing_writes(&[outcome; 5]).heal().competing_writes(&[outcome]);
         assert_eq!(run.gaps(2, true, false)[0].starved_node, Some(NodeId(2)));
         assert_eq!(run.doubt(2, true), None, "failures during a fault don't count");
 
         let doubt =
             "no write at n2 ever succeeded, in 3 attempts, unlike at other nodes; the last response: boom";
-        assert_eq!(run.competing_writes(&[answer; 2]).doubt(2, true).unwrap(), doubt);
+        assert_eq!(run.competing_writes(&[outcome; 2]).doubt(2, true).unwrap(), doubt);
     }
 }
 
@@ -378,9 +378,9 @@ fn node_must_serve_reads_and_each_op_that_works_elsewhere() {
 
 #[test]
 fn declared_standby_need_not_serve() {
-    for answer in [Rejection, conflict(), failure("500")] {
+    for outcome in [Rejection, conflict(), failure("500")] {
         let mut run = Recording { standbys: [NodeId(2)].into(), ..Recording::default() };
-        assert!(run.competing_writes(&[answer; 200]).gaps(2, true, false).is_empty());
+        assert!(run.competing_writes(&[outcome; 200]).gaps(2, true, false).is_empty());
     }
 }
 
@@ -505,8 +505,8 @@ fn short_script_may_have_only_rejected_writes_at_a_node() {
 #[test]
 fn node_that_never_served_is_named() {
     let mut run = Recording::default();
-    for answer in [Unknown, failure("404"), failure("404"), Success] {
-        run.op(1, &write(), answer);
+    for outcome in [Unknown, failure("404"), failure("404"), Success] {
+        run.op(1, &write(), outcome);
         run.op(2, &write(), failure("404"));
         run.op(4, &write(), Success);
         run.op(4, &("login".to_owned(), false), Success);

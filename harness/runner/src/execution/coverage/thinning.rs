@@ -44,7 +44,7 @@ fn merge(ops: &[LoggedOp]) -> Vec<LoggedOp> {
             op.is_write,
             op.is_read,
             op.phase,
-            op.answer,
+            op.outcome,
             op.is_conflict,
             op.is_late_success,
         );
@@ -68,7 +68,7 @@ fn merge(ops: &[LoggedOp]) -> Vec<LoggedOp> {
 mod tests {
     use nemesis::{NodeId, Time};
 
-    use super::super::op_log::{Answer, OpLog, Phase};
+    use super::super::op_log::{LoggedOutcome, OpLog, Phase};
     use super::*;
 
     #[test]
@@ -79,7 +79,7 @@ mod tests {
         let name = log.number_of("write");
         for op in 0..OPS {
             let node = NodeId(if op % 4 == 0 { 1 } else { 2 });
-            let answer = if op == 12_345 { Answer::Unknown } else { Answer::Success };
+            let outcome = if op == 12_345 { LoggedOutcome::Unknown } else { LoggedOutcome::Success };
             let (began, ended) = (at(op), at(op + 1));
             let phase = Phase::Calm;
             log.push(
@@ -91,7 +91,7 @@ mod tests {
                     is_write: true,
                     is_read: false,
                     phase,
-                    answer,
+                    outcome,
                     is_conflict: false,
                     is_late_success: false,
                     count: 1,
@@ -104,7 +104,7 @@ mod tests {
         assert!(log.all().is_sorted_by_key(|op| op.ended));
         let at_first_node = log.all().iter().filter(|op| op.node == NodeId(1));
         assert_eq!(at_first_node.map(|op| u64::from(op.count)).sum::<u64>(), OPS / 4);
-        assert!(log.all().iter().any(|op| op.answer == Answer::Unknown && op.began == at(12_345)));
+        assert!(log.all().iter().any(|op| op.outcome == LoggedOutcome::Unknown && op.began == at(12_345)));
         assert_eq!(log.split_at(at(OPS - 49_999)).1.len(), EXACT_OPS);
     }
 }

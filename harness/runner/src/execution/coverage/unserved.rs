@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use itertools::Itertools as _;
 use nemesis::{NodeId, Time};
 
-use super::op_log::{Answer, LoggedOp, OpLog, Phase};
+use super::op_log::{LoggedOp, LoggedOutcome, OpLog, Phase};
 use super::service::{Cause, ENOUGH_FAILURES, Gap, Instead, Requirement};
 use super::service_record::Group;
 use crate::execution::doubt::ATTEMPTS_WITHOUT_SUCCESS;
@@ -77,7 +77,7 @@ pub(super) struct Outcomes {
 impl Outcomes {
     /// Counts an op. `is_served` is true if it succeeded, or was rejected because of the data.
     pub(super) fn observe(&mut self, op: &LoggedOp, is_served: bool, response: &str, original_error: &str) {
-        if op.answer == Answer::Success {
+        if op.outcome == LoggedOutcome::Success {
             self.successes += 1;
             self.is_replica = false;
             return;
@@ -87,7 +87,7 @@ impl Outcomes {
 
         // A replica has other errors too during a fault, and may reject a `cas` or abort a query at any time.
         let is_calm = op.phase == Phase::Calm;
-        if op.answer != Answer::Rejection && !op.is_conflict {
+        if op.outcome != LoggedOutcome::Rejection && !op.is_conflict {
             self.is_replica = names_replica(original_error) || (self.is_replica && !is_calm);
         }
         if is_calm {

@@ -22,8 +22,8 @@ use crate::execution::resources::check_budget;
 
 /// The JSON object that an invariant's program prints as its last line.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Answer {
+#[serde(deny_unknown_fields, expecting = "struct Answer")]
+struct InvariantResult {
     verdict: Ruling,
     reason: Option<String>,
     #[serde(default)]
@@ -44,8 +44,8 @@ pub(super) async fn run_program(
     };
     let status = status.map_err(|error| format!("its program did not start: {error}"))?;
     let line = program.last_line(&launch.stdout).unwrap_or_default();
-    let answer = match serde_json::from_str::<Answer>(&line) {
-        Ok(answer) if status.success() || answer.verdict != Ruling::Valid => answer,
+    let response = match serde_json::from_str::<InvariantResult>(&line) {
+        Ok(response) if status.success() || response.verdict != Ruling::Valid => response,
         Err(error) if status.success() => {
             // Redact before truncating, or a secret may not be recognized.
             let line = program.redact(&line);
@@ -60,13 +60,13 @@ pub(super) async fn run_program(
             return Err(format!("its program failed ({}){last}", describe(status)));
         }
     };
-    if let Some(index) = answer.ops.iter().find(|index| **index >= lines) {
+    if let Some(index) = response.ops.iter().find(|index| **index >= lines) {
         return Err(format!("its program names the index {index}, which the history does not have"));
     }
     let reason =
-        answer.reason.map_or_else(|| "its program gave no details".to_owned(), |why| program.redact(&why));
-    let mut finding = Finding::new(name, answer.verdict, reason);
-    finding.ops = answer.ops;
+        response.reason.map_or_else(|| "its program gave no details".to_owned(), |why| program.redact(&why));
+    let mut finding = Finding::new(name, response.verdict, reason);
+    finding.ops = response.ops;
     Ok(finding)
 }
 
@@ -83,7 +83,7 @@ pub(super) fn check_model(
 ) -> Result<Finding, String> {
     let mut history = read_history(&program.history)?;
     history.attempts = merge_retries(history.attempts);
-    history.attempts.retain(|attempt| scope.ops.contains(&attempt.op.ask().f));
+    history.attempts.retain(|attempt| scope.ops.contains(&attempt.op.invocation().f));
     for attempt in &mut history.attempts {
         let key = scope.key.as_ref().and_then(|key| attempt.op.argument(key));
         attempt.key = key.map(|value| Key::new(text_of(value)));
@@ -190,8 +190,8 @@ mod tests {
             format!(r#"{{"process":0,"type":"{kind}","f":"book","value":{{"id":{id},"seat":7}}}}"#)
         });
         fs::write(&path, lines.collect_vec().join("\n")).unwrap();
-        let check = |key: &str, answer: &str| {
-            let script = format!(r#"echo '{{"state":0}}'; while read step; do echo '{answer}'; done"#);
+        let check = |key: &str, response: &str| {
+            let script = format!(r#"echo '{{"state":0}}'; while read step; do echo '{response}'; done"#);
             let program = shell(&script, directory.path(), &Arc::default());
             let scope = Scope { ops: vec!["book".to_owned()], key: Some(key.to_owned()) };
             check_model("booked once", &program, &scope, CancellationToken::new())

@@ -116,13 +116,13 @@ impl Watched {
             return Ok(());
         };
         let name = &self.invariant.name;
-        let answers = query.run_everywhere(limit).await;
-        if let Some((node, Err(why))) = answers.first()
-            && answers.iter().all(|(_, rows)| rows.is_err())
+        let responses = query.run_everywhere(limit).await;
+        if let Some((node, Err(why))) = responses.first()
+            && responses.iter().all(|(_, rows)| rows.is_err())
         {
             return Err(Error::Plan(format!("the query of the invariant \"{name}\" fails at {node}: {why}")));
         }
-        let rows_by_node = answers.into_iter().flat_map(|(_, rows)| rows);
+        let rows_by_node = responses.into_iter().flat_map(|(_, rows)| rows);
         let old_rows = if matches!(self.invariant.subject, Subject::Query { .. }) {
             rows_by_node.flatten().unique().collect()
         } else {
@@ -227,12 +227,12 @@ impl Watched {
         let Subject::Query { query, every } = &self.invariant.subject else {
             unreachable!("the invariant must be a query");
         };
-        let answers = query.run_everywhere(limit).await;
-        let violation = answers.iter().find_map(|(node, rows)| self.violation(*node, rows.as_ref().ok()?));
+        let responses = query.run_everywhere(limit).await;
+        let violation = responses.iter().find_map(|(node, rows)| self.violation(*node, rows.as_ref().ok()?));
         if let Some(violation) = violation {
             return Ok(violation);
         }
-        for (node, rows) in answers {
+        for (node, rows) in responses {
             let rows = rows.map_err(|why| format!("at the end, its query failed at {node}: {why}"))?;
             if !rows.is_empty() {
                 return Err(self.describe_old(&rows));

@@ -304,9 +304,9 @@ fn join<O: Operation>(
     let mut ops = Vec::new();
     for plain in from_file {
         let Attempt { process, node, invoked, completed, .. } = *plain;
-        let op = O::read_ask(&plain.op.0)?;
+        let op = O::read_invocation(&plain.op.0)?;
         let outcome = match &plain.outcome {
-            Outcome::Ok(answered) => Outcome::Ok(op.read_answer(answered)?),
+            Outcome::Ok(answered) => Outcome::Ok(op.read_completion(answered)?),
             Outcome::Fail(why) => Outcome::Fail(why.clone()),
             Outcome::Info(why) => Outcome::Info(why.clone()),
         };

@@ -8,7 +8,7 @@ use std::path::Path;
 use checker::draw::html::Totals;
 use checker::proof::{Excerpt, unproven};
 use history::{
-    Answered, Attempt, Key, Kind, Line, Moment, Observation, Outcome, Plain, Process, ReadError, Reader,
+    Attempt, Completion, Key, Kind, Line, Moment, Observation, Outcome, Plain, Process, ReadError, Reader,
     Unreadable,
 };
 
@@ -16,7 +16,7 @@ use history::{
 const MAX_EXCERPT_FAULT_LINES: usize = 2000;
 
 /// An untyped op, as read from the history file.
-pub(super) type PlainOp = Attempt<Plain, Answered>;
+pub(super) type PlainOp = Attempt<Plain, Completion>;
 
 /// The number of evicted ops on each key.
 #[derive(Default)]

@@ -289,13 +289,13 @@ fn sample<T>(items: &[T], max: usize) -> Vec<&T> {
 
 impl<'a> Op<'a> {
     fn new<O: Operation>(attempt: &Attempt<O, O::Ret>, specs: &'a Ops) -> Op<'a> {
-        let asked = attempt.op.ask();
-        let spec = specs.get(&asked.f);
+        let invocation = attempt.op.invocation();
+        let spec = specs.get(&invocation.f);
         let (outcome, result) = outcome_and_result(attempt);
         Op {
-            f: asked.f,
+            f: invocation.f,
             spec,
-            arguments: asked.value,
+            arguments: invocation.value,
             result,
             outcome,
             is_ok: attempt.ret().is_some(),
@@ -320,9 +320,9 @@ impl<'a> Op<'a> {
 pub(super) fn outcome_and_result<O: Operation>(attempt: &Attempt<O, O::Ret>) -> (String, Value) {
     match &attempt.outcome {
         history::Outcome::Ok(ret) => {
-            let answered = attempt.op.answer(ret);
-            let changed = (answered.value != attempt.op.ask().value).then_some(answered.value);
-            ("ok".to_owned(), answered.result.or(changed).unwrap_or_default())
+            let completion = attempt.op.completion(ret);
+            let changed = (completion.value != attempt.op.invocation().value).then_some(completion.value);
+            ("ok".to_owned(), completion.result.or(changed).unwrap_or_default())
         }
         history::Outcome::Fail(why) => (format!("failed: {why}"), Value::Null),
         history::Outcome::Info(why) => (format!("outcome unknown: {why}"), Value::Null),

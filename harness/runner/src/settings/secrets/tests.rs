@@ -18,12 +18,12 @@ fn masked(mut text: String) -> String {
 #[test]
 fn named_field_is_replaced_wherever_its_value_occurs_and_restored_exactly() {
     let secrets = secrets();
-    let answer = json!({
+    let response = json!({
         "link": "é /x?t=a%2Fb-long-one&",
         "in": [{ "token": "a/b-long-one", "pin": 12 }],
         "a/b-long-one": 12,
     });
-    let mut concealed = answer.clone();
+    let mut concealed = response.clone();
     secrets.conceal(&mut concealed);
     assert_eq!(
         masked(concealed.to_string()),
@@ -33,7 +33,7 @@ fn named_field_is_replaced_wherever_its_value_occurs_and_restored_exactly() {
     assert_eq!(secrets.concealed("a/b-long-onea/b-long-one."), format!("{token}{token}."));
 
     secrets.reveal(&mut concealed);
-    assert_eq!(concealed, answer);
+    assert_eq!(concealed, response);
 }
 
 #[test]
@@ -97,8 +97,8 @@ fn password_in_an_operation_gets_the_same_placeholder_everywhere_and_is_restored
     secrets.learn_password("tr0ub4dor&3");
     secrets.learn_password("sesame");
     let mut arguments = json!({ "url": "amqp://ann:tr0ub4dor%263@mq", "new_password": "sesame" });
-    let answer = json!({ "sesame": ["sesame", "sesame street"], "was": "tr0ub4dor&3" });
-    let mut result = answer.clone();
+    let response = json!({ "sesame": ["sesame", "sesame street"], "was": "tr0ub4dor&3" });
+    let mut result = response.clone();
     secrets.conceal_passwords(&mut arguments);
     secrets.conceal(&mut result);
 
@@ -106,7 +106,7 @@ fn password_in_an_operation_gets_the_same_placeholder_everywhere_and_is_restored
     assert_eq!(masked(result.to_string()), r##"{"sesame":["#","sesame street"],"was":"#"}"##);
     assert_eq!(result["sesame"][0], arguments["new_password"]);
     secrets.reveal(&mut result);
-    assert_eq!(result, answer);
+    assert_eq!(result, response);
 }
 
 #[test]
@@ -156,11 +156,11 @@ fn only_equal_secrets_of_one_system_have_equal_placeholders() {
 #[test]
 fn only_long_new_token_like_strings_become_secrets() {
     let secrets = secrets();
-    let [argument, answer, token] = ["argument", "answer", "token"].map(|text| text.repeat(4));
+    let [argument, response, token] = ["argument", "answer", "token"].map(|text| text.repeat(4));
     secrets.reveal(&mut json!({ "order": argument }));
-    secrets.conceal(&mut json!([answer]));
+    secrets.conceal(&mut json!([response]));
     let ordinary = ["confirmed", "2031-05-06T07:08:09.123+02:00", "annabelle@shop.example"];
-    for text in [&argument, &answer, &token].map(String::as_str).into_iter().chain(ordinary) {
+    for text in [&argument, &response, &token].map(String::as_str).into_iter().chain(ordinary) {
         secrets.suspect(text);
         assert_eq!(secrets.concealed(text) != text, text == token, "{text}");
     }

@@ -70,8 +70,8 @@ impl NodeCheck {
         match self {
             NodeCheck::Tcp(address) => Some(listens(*address).await),
             NodeCheck::Http { address, path, contains, output, capture } => {
-                let answer = timeout(PROBE_TIMEOUT, get(address, path, contains.is_some())).await.ok()?;
-                let outcome = match (answer, contains) {
+                let response = timeout(PROBE_TIMEOUT, get(address, path, contains.is_some())).await.ok()?;
+                let outcome = match (response, contains) {
                     (Ok((200..=299, body)), Some(text)) if !body.contains(text) => {
                         let one_line = itertools::join(body.split_whitespace(), " ");
                         let quote: String = one_line.chars().take(MAX_QUOTE).collect();
@@ -154,12 +154,12 @@ mod tests {
                 capture: Capture::default(),
             };
             // Retry, because the check can time out on a busy machine.
-            let answer = loop {
-                if let Some(answer) = question.ask().await {
-                    break answer;
+            let response = loop {
+                if let Some(response) = question.ask().await {
+                    break response;
                 }
             };
-            assert_eq!(answer, expected, "{text}");
+            assert_eq!(response, expected, "{text}");
         }
         let said = std::fs::read_to_string(output.path()).unwrap();
         assert!(said.ends_with("`n1` is not in the response `leader: n2`\n"), "{said}");

@@ -44,7 +44,7 @@ impl Probe for FileProbe {
 
     fn serves(&self) -> BoxFuture<'_, bool> {
         match &self.ready {
-            Some(ready) => ready.ask().map(|answer| answer == Some(true)).boxed(),
+            Some(ready) => ready.ask().map(|response| response == Some(true)).boxed(),
             None => self.protocol.serves(),
         }
     }
@@ -116,16 +116,16 @@ impl LeaderCheck {
             *last = asked.await.ok();
             *next = None;
         }
-        let answer = last.as_ref()?;
+        let response = last.as_ref()?;
 
         let term =
-            self.claims.lock().unwrap_or_else(PoisonError::into_inner).update(self.node, answer.leads?);
+            self.claims.lock().unwrap_or_else(PoisonError::into_inner).update(self.node, response.leads?);
         let member = self.node.0.into();
         Some(NodeStatus {
             member,
             term: term.unwrap_or(0),
             leader: if term.is_some() { member } else { 0 },
-            version: answer.version.clone().unwrap_or_default(),
+            version: response.version.clone().unwrap_or_default(),
         })
     }
 }

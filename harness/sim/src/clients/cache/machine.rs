@@ -10,7 +10,7 @@ use raft::{Entry, Membership, NodeId, StateMachine};
 use replica::{Call, Sessions};
 
 use super::process::CacheProcess;
-use super::{Asked, SHARDS, situations};
+use super::{ClientCommand, SHARDS, situations};
 use crate::checks::digest::Digest;
 use crate::run::settings::Settings;
 use crate::system::{Machine, Removal};
@@ -26,7 +26,7 @@ pub(crate) struct Cluster {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Query {
     /// A client command. [`CacheProcess`] executes it without going through Raft.
-    Command(Asked),
+    Command(ClientCommand),
     /// The `CACHE STATUS` command, which reports the async replication window and the number of lost writes.
     Status,
 }
@@ -142,7 +142,7 @@ impl Machine for Cluster {
         let key = format!("expires-{}", length % 20);
         let time = (length * 7).to_string();
         let words = ["SET", &key, "x", "PX", &time].map(|word| Bytes::copy_from_slice(word.as_bytes()));
-        Call::Read(Query::Command(Asked { words: words.into(), changes: true }))
+        Call::Read(Query::Command(ClientCommand { words: words.into(), changes: true }))
     }
 
     /// Returns the next step in removing `member`. A node must hand over its shards and leave the cluster map

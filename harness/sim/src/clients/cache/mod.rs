@@ -18,7 +18,7 @@ mod streams;
 use bytes::Bytes;
 use history::{Key, Outcome};
 use replica::Call;
-use workload::redis::{Answer, Commands, Dialect, REDIRECTIONS, is_definite, moved};
+use workload::redis::{Commands, Dialect, REDIRECTIONS, RedisResponse, is_definite, moved};
 use workload::store::{InvalidResponse, unanswered};
 use workload::{Generator, Workload};
 
@@ -33,7 +33,7 @@ const SHARDS: usize = 8;
 
 /// A client command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct ClientCommand {
     /// The command name and arguments.
     words: Vec<Bytes>,
     /// True if the command may modify data.
@@ -63,7 +63,7 @@ impl<W: Commands + Clone, const DRAINS: bool> CacheWorkload<W, DRAINS> {
         if command.words.first().is_some_and(|name| *name == "CACHE") {
             return Call::Read(Query::Status);
         }
-        Call::Read(Query::Command(Asked { words: command.words, changes: command.changes }))
+        Call::Read(Query::Command(ClientCommand { words: command.words, changes: command.changes }))
     }
 }
 
@@ -86,8 +86,8 @@ impl<W: Commands + Clone, const DRAINS: bool> Simulated for CacheWorkload<W, DRA
         outcome: replica::Outcome<Reply>,
         _: Option<Responder<'_, Cluster>>,
     ) -> Result<Next<Self>, InvalidResponse> {
-        let answer = match outcome {
-            replica::Outcome::Done(Reply::Answer(answer)) => answer,
+        let response = match outcome {
+            replica::Outcome::Done(Reply::Answer(response)) => response,
             replica::Outcome::Done(Reply::Closed) => {
                 return Ok(Next::Over(unanswered(changes, "the connection was closed".to_owned())));
             }
@@ -104,12 +104,12 @@ impl<W: Commands + Clone, const DRAINS: bool> Simulated for CacheWorkload<W, DRA
             other => return Err(InvalidResponse(format!("{other:?}"))),
         };
         let bad = |why: &dyn std::fmt::Display| InvalidResponse(why.to_string());
-        let Some((answer, _)) = Answer::parse(&answer).map_err(|why| bad(&why))? else {
+        let Some((response, _)) = RedisResponse::parse(&response).map_err(|why| bad(&why))? else {
             return Err(bad(&"an incomplete answer"));
         };
-        Ok(match answer {
-            Answer::Reply(reply) => Next::Over(Outcome::Ok(self.0.replied(op, reply)?)),
-            Answer::Error(said) => match moved(&said).and_then(|to| to.parse().ok()) {
+        Ok(match response {
+            RedisResponse::Reply(reply) => Next::Over(Outcome::Ok(self.0.replied(op, reply)?)),
+            RedisResponse::Error(said) => match moved(&said).and_then(|to| to.parse().ok()) {
                 Some(node) if asked < REDIRECTIONS => {
                     Next::Elsewhere(raft::NodeId(node), self.call(op, key), asked + 1)
                 }

@@ -19,7 +19,7 @@ use raft::{Index, NodeId};
 
 use super::SHARDS;
 use super::machine::Cluster;
-use super::process::{Answered, CacheProcess};
+use super::process::{CacheProcess, ResponseState};
 use crate::cluster::node::Node;
 
 /// How long a client may cache a value after another node takes over its shard, in nanoseconds. The limit
@@ -61,8 +61,8 @@ impl Observer {
         }
         let map = newest(nodes);
         let is_sync = map.async_mode.window.is_none();
-        for answer in process.answered.iter().filter(|_| is_sync) {
-            let Answered { shard, since, pass, .. } = *answer;
+        for response in process.answered.iter().filter(|_| is_sync) {
+            let ResponseState { shard, since, pass, .. } = *response;
             let executed = began[usize::try_from(pass).unwrap_or(usize::MAX) - 1];
             let is_later = |(other, term): (usize, Index)| other == shard && term > since;
             let later = self.first.iter().find(|(of, first)| is_later(**of) && **first < executed);
@@ -72,7 +72,7 @@ impl Observer {
                 ));
             }
             self.first.entry((shard, since)).or_insert(now);
-            check_replicated(nodes, &map, answer)?;
+            check_replicated(nodes, &map, response)?;
         }
         if map.losses > 0 {
             return Err("a shard has lost its last copy".to_owned());
@@ -82,8 +82,8 @@ impl Observer {
 }
 
 /// Checks that all members of a shard have the records that a response depends on.
-fn check_replicated(nodes: &[Node<Cluster>], map: &Map, answer: &Answered) -> Result<(), String> {
-    let Answered { shard, record, .. } = *answer;
+fn check_replicated(nodes: &[Node<Cluster>], map: &Map, completion: &ResponseState) -> Result<(), String> {
+    let ResponseState { shard, record, .. } = *completion;
     for node in nodes.iter().filter(|node| map.shards[shard].members.contains(&node.id)) {
         // Skip a process that has restarted. It is no longer a member, even if the map still lists its node.
         let Some(process) = process(node).filter(|process| is_registered(process, map)) else { continue };

@@ -27,7 +27,7 @@ use super::observer::{self, Observer};
 use super::random_proposals::RandomProposals;
 use super::situations::{self, Situations};
 use super::streams::{Incoming, Outgoing, PeerMessage};
-use super::{Asked, CacheSettings, SHARDS, databases};
+use super::{CacheSettings, ClientCommand, SHARDS, databases};
 use crate::cluster::node::Node;
 use crate::cluster::second_core::{Input, Output, Process, SecondCore};
 use crate::run::variant::Placement;
@@ -62,7 +62,7 @@ pub(crate) struct CacheProcess {
     /// The blocking commands that wait for an element, oldest first.
     blocked: Vec<Blocked>,
     /// The responses sent in the last event loop iteration, for the invariant checks.
-    pub(super) answered: Vec<Answered>,
+    pub(super) answered: Vec<ResponseState>,
     pass: u64,
     proposals: Option<RandomProposals>,
     situations: Situations,
@@ -78,12 +78,12 @@ struct Held {
     wait: Wait,
     answer: Bytes,
     since: Duration,
-    of: Answered,
+    of: ResponseState,
 }
 
 /// The shard state that a response depends on.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Answered {
+pub(super) struct ResponseState {
     pub(super) shard: usize,
     /// The shard primary's term when the command was executed, identified by the log index at which that term
     /// began.
@@ -192,12 +192,15 @@ impl CacheProcess {
         let key = command.keys().first().cloned();
         let shard = key.as_ref().map_or(0, |key| self.node.shard_of(key));
         let since = self.node.term(shard);
-        let mut answer = Vec::new();
-        match self.node.execute(command, time, &mut answer) {
-            Outcome::Replied(_) if blocked.is_some() && answer == b"*-1\r\n" => self.blocked.extend(blocked),
+        let mut response = Vec::new();
+        match self.node.execute(command, time, &mut response) {
+            Outcome::Replied(_) if blocked.is_some() && response == b"*-1\r\n" => {
+                self.blocked.extend(blocked);
+            }
             Outcome::Replied(wait) => {
-                let of = Answered { shard, since: since.unwrap_or_default(), record: 0, pass: self.pass };
-                let answer = Bytes::from(answer);
+                let of =
+                    ResponseState { shard, since: since.unwrap_or_default(), record: 0, pass: self.pass };
+                let answer = Bytes::from(response);
                 if let Some(wait) = wait {
                     self.held.push(Held { call, wait, answer, since: now, of });
                 } else {
@@ -216,8 +219,8 @@ impl CacheProcess {
     fn retry(&mut self, now: (Duration, Millis), out: &mut Output<Cluster>) {
         for (call, command, since) in mem::take(&mut self.parked) {
             if now.0.saturating_sub(since) > PARKED {
-                let answer = Bytes::from_static(b"-CLUSTERDOWN No node could take over this slot\r\n");
-                out.reply.push((call, replica::Outcome::Done(Reply::Answer(answer))));
+                let response = Bytes::from_static(b"-CLUSTERDOWN No node could take over this slot\r\n");
+                out.reply.push((call, replica::Outcome::Done(Reply::Answer(response))));
                 continue;
             }
             let before = self.parked.len();
@@ -347,16 +350,16 @@ impl CacheProcess {
         }
         self.wake(is_new, now, out);
         for (call, asked) in commands {
-            let (Call::Read(Query::Command(Asked { words, .. }))
-            | Call::Stale(Query::Command(Asked { words, .. }))) = asked
+            let (Call::Read(Query::Command(ClientCommand { words, .. }))
+            | Call::Stale(Query::Command(ClientCommand { words, .. }))) = asked
             else {
                 continue;
             };
             match Command::parse(&words, now.1) {
                 Ok(command) => self.accept(call, command, now, out),
                 Err(rejected) => {
-                    let answer = format!("-{rejected}\r\n").into();
-                    out.reply.push((call, replica::Outcome::Done(Reply::Answer(answer))));
+                    let response = format!("-{rejected}\r\n").into();
+                    out.reply.push((call, replica::Outcome::Done(Reply::Answer(response))));
                 }
             }
         }

@@ -98,7 +98,7 @@ fn to_log(append: Append) -> Call<()> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Open {
     /// The client is waiting for the response to the op's main call.
-    Asked,
+    Sent,
     /// The call reads local state to check an append's expected revision (`Bug::ExpectationBeforeLog`).
     Checking,
     /// The client is reading the stream to find out whether a rejected append had already been applied. The
@@ -227,14 +227,14 @@ impl Simulated for Events {
     fn begin(&self, op: &Op, key: Option<&Key>, bugs: Bugs) -> (Call<()>, Open) {
         match op {
             Op::Append { .. } if bugs.has(Bug::ExpectationBeforeLog) => (Call::Stale(()), Open::Checking),
-            Op::Append { expected, events } => (to_log(appended(key, *expected, events)), Open::Asked),
+            Op::Append { expected, events } => (to_log(appended(key, *expected, events)), Open::Sent),
             Op::Delete { event, expected, is_final } => {
-                (deletions::delete(key, *event, *expected, *is_final), Open::Asked)
+                (deletions::delete(key, *event, *expected, *is_final), Open::Sent)
             }
             Op::SetMetadata { event, metadata } => {
-                (to_log(deletions::described(key, *event, *metadata)), Open::Asked)
+                (to_log(deletions::described(key, *event, *metadata)), Open::Sent)
             }
-            Op::Read { .. } | Op::Follow { .. } => (Call::Read(()), Open::Asked),
+            Op::Read { .. } | Op::Follow { .. } => (Call::Read(()), Open::Sent),
         }
     }
 
@@ -274,7 +274,7 @@ impl Simulated for Events {
         let ret = match (op, open, reply) {
             (Op::Append { expected, events }, Open::Checking, Reply::View(view)) => {
                 return match appended(key, *expected, events).checked_before_log(&view) {
-                    Ok(append) => Ok(Next::Again(to_log(append), Open::Asked)),
+                    Ok(append) => Ok(Next::Again(to_log(append), Open::Sent)),
                     Err(rejection) => rejected(&rejection),
                 };
             }
@@ -285,15 +285,17 @@ impl Simulated for Events {
                     other => rejected(&other),
                 };
             }
-            (
-                Op::Append { .. } | Op::SetMetadata { .. },
-                Open::Asked,
-                Reply::Done { revisions, position },
-            ) => match revisions[..] {
-                [Some(revision)] => Ok(Ret::Appended { revision, position }),
-                _ => return Err(InvalidResponse(format!("an append returned the revisions {revisions:?}"))),
-            },
-            (Op::Append { .. }, Open::Asked, Reply::Refused(rejection)) => return rejected(&rejection),
+            (Op::Append { .. } | Op::SetMetadata { .. }, Open::Sent, Reply::Done { revisions, position }) => {
+                match revisions[..] {
+                    [Some(revision)] => Ok(Ret::Appended { revision, position }),
+                    _ => {
+                        return Err(InvalidResponse(format!(
+                            "an append returned the revisions {revisions:?}"
+                        )));
+                    }
+                }
+            }
+            (Op::Append { .. }, Open::Sent, Reply::Refused(rejection)) => return rejected(&rejection),
             (Op::Append { expected, events }, Open::Looking { last, since }, Reply::View(view)) => {
                 let append = appended(key, *expected, events);
                 view.done_before(&archive, &append.writes[0], since).map_err(ReadError::from).map(|done| {

@@ -99,7 +99,7 @@ pub(super) fn receipt_of(event: &Event) -> Option<(u64, bool)> {
 #[derive(Clone, Debug)]
 pub(crate) enum Open {
     /// The client is waiting for the response to the op's main call.
-    Asked,
+    Sent,
     /// The call creates the projection, or changes it so that it can serve queries. The query then restarts.
     Creating,
     /// A query waits until the projection includes this position.
@@ -239,7 +239,7 @@ impl Simulated for Transfers {
     const HAS_BACKGROUND: bool = true;
 
     fn begin(&self, op: &Op, key: Option<&Key>, _: raft::Bugs) -> (Call<()>, Open) {
-        let Op::Transfer(transfer) = op else { return (Call::Read(()), Open::Asked) };
+        let Op::Transfer(transfer) = op else { return (Call::Read(()), Open::Sent) };
         let is_old = transfer.event % 3 == 0;
         let event = NewEvent {
             id: EventId(u128::from(transfer.event).to_be_bytes()),
@@ -250,7 +250,7 @@ impl Simulated for Transfers {
         };
         let stream = key.map_or("", Key::as_str).to_owned().into();
         let write = Write { stream, expected: Expected::Any, events: vec![event] };
-        (to_log(Append { writes: vec![write], checks: Vec::new() }), Open::Asked)
+        (to_log(Append { writes: vec![write], checks: Vec::new() }), Open::Sent)
     }
 
     fn answered(
@@ -269,7 +269,7 @@ impl Simulated for Transfers {
             // Restart the query whether or not the projection change succeeded. The new read shows whether
             // another change is needed.
             (_, Open::Creating) => {
-                return Ok(Next::Again(Call::Read(()), Open::Asked));
+                return Ok(Next::Again(Call::Read(()), Open::Sent));
             }
             (replica::Outcome::Done(reply), open) => (reply, open),
             (replica::Outcome::Failed(why), _) => return Ok(Next::Over(Outcome::Fail(why.to_string()))),

@@ -7,7 +7,7 @@
 use checker::Checker;
 use events::group::{Change, Definition, GroupId, Settings, Start, Strategy};
 use events::{Command, Condition, Expected, MultiAppend, NewEvent, Reply, State, Store, View};
-use history::{Answered, Asked, Key, Operation as _, Outcome};
+use history::{Completion, Invocation, Key, Operation as _, Outcome};
 use raft::Bugs;
 use rand::RngExt;
 use rand::seq::IndexedRandom as _;
@@ -91,7 +91,7 @@ impl<W: Workload + Clone> Simulated for OnGroup<W> {
     const ENDS_WITH_DRAIN: bool = true;
 
     fn begin(&self, op: &W::Op, _: Option<&Key>, bugs: Bugs) -> (Call<()>, Open) {
-        let Asked { f, value } = op.ask();
+        let Invocation { f, value } = op.invocation();
         match value.as_u64().filter(|_| f == "enqueue") {
             Some(message) => enqueue(order_with_payment(message).entries(bugs), false),
             None => (Call::Stale(()), Open::Consuming { is_redirected: false }),
@@ -120,7 +120,7 @@ impl<W: Workload + Clone> Simulated for OnGroup<W> {
         };
         match (open, reply, responder) {
             (Open::Enqueuing { rest, .. }, Reply::Done { .. }, _) if rest.is_empty() => {
-                ok(op, op.ask().value)
+                ok(op, op.invocation().value)
             }
             (Open::Enqueuing { rest, .. }, Reply::Done { .. }, _) => {
                 let (call, open) = enqueue(rest, true);
@@ -139,8 +139,9 @@ impl<W: Workload + Clone> Simulated for OnGroup<W> {
 }
 
 fn ok<W: Simulated>(op: &W::Op, value: Value) -> Result<Next<W>, InvalidResponse> {
-    let ret =
-        op.read_answer(&Answered { value, result: None }).map_err(|why| InvalidResponse(why.to_string()))?;
+    let ret = op
+        .read_completion(&Completion { value, result: None })
+        .map_err(|why| InvalidResponse(why.to_string()))?;
     Ok(Next::Over(Outcome::Ok(ret)))
 }
 
@@ -167,7 +168,7 @@ fn consume<W: Simulated<Machine = Store, Open = Open>>(
     let change = |change: Change| {
         Ok(Next::Again(Call::Write { request: None, command: change.encode() }, Open::Changing))
     };
-    let Asked { f, value } = op.ask();
+    let Invocation { f, value } = op.invocation();
     match (f.as_str(), value.as_u64()) {
         ("dequeue", _) => {}
         ("ack", Some(message)) => {

@@ -22,11 +22,11 @@ use bytes::Bytes;
 use history::{Key, Outcome};
 use kv::{Command, Comparison, LeaseCommand, LeaseId, Operand, Query, Range, ReadOnly};
 use workload::store::{
-    Answer, Asked, Condition, Expected, InvalidResponse, KeyValue, Keys, Put, Reply, Request, Revision, Step,
-    Txn, TxnAnswer, unanswered,
+    Answer, Condition, Expected, InvalidResponse, KeyValue, Keys, NextStep, Put, Reply, Request, Revision,
+    Step, Txn, TxnAnswer, unanswered,
 };
 
-pub(crate) use workload::store::Asking;
+pub(crate) use workload::store::StoreOps;
 
 /// A call to a replica.
 pub(crate) type Call = replica::Call<Query>;
@@ -59,15 +59,15 @@ pub(crate) fn probe_write(length: usize) -> Call {
 
 /// Interprets the outcome of a call. `changes` is true if the call [could have changed
 /// state](crate::system::Machine::changes).
-pub(crate) fn answered<W: Asking>(
+pub(crate) fn answered<W: StoreOps>(
     workload: &W,
     op: &W::Op,
     key: Option<&Key>,
     open: W::Open,
     changes: bool,
     outcome: replica::Outcome<kv::Reply>,
-) -> Result<Asked<W>, InvalidResponse> {
-    Ok(Asked::Over(match outcome {
+) -> Result<NextStep<W>, InvalidResponse> {
+    Ok(NextStep::Over(match outcome {
         replica::Outcome::Done(said) => return workload.advance(op, key, open, reply(said)?),
         // These two outcomes are for leadership transfers and membership calls, which workloads never make.
         replica::Outcome::Leads(node) => Outcome::Fail(format!("{node} leads")),

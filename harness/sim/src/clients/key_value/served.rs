@@ -4,19 +4,19 @@ use checker::{lock, watch};
 use history::{Key, Line, Outcome};
 use kv::Store;
 use raft::Bugs;
-use workload::store::{Asked, Asking, InvalidResponse, Request};
+use workload::store::{InvalidResponse, NextStep, Request, StoreOps};
 use workload::{Leases, Watches};
 
 use super::{Call, leases, watches};
 use crate::checks::audit::Audit;
 use crate::system::{Next, Responder, Simulated, StoreWorkload};
 
-pub(crate) fn next<W: Asking, S: Simulated<Machine = Store, Ret = W::Ret, Open = W::Open>>(
-    asked: Asked<W>,
+pub(crate) fn next<W: StoreOps, S: Simulated<Machine = Store, Ret = W::Ret, Open = W::Open>>(
+    invocation: NextStep<W>,
 ) -> Next<S> {
-    match asked {
-        Asked::Over(outcome) => Next::Over(outcome),
-        Asked::Again(request, open) => Next::Again(super::call(request), open),
+    match invocation {
+        NextStep::Over(outcome) => Next::Over(outcome),
+        NextStep::Again(request, open) => Next::Again(super::call(request), open),
     }
 }
 
@@ -31,7 +31,7 @@ impl Simulated for Watches {
     }
 
     fn begin(&self, op: &watch::Op, key: Option<&Key>, _: Bugs) -> (Call, ()) {
-        (super::call(Asking::begin(self, op, key).0), ())
+        (super::call(StoreOps::begin(self, op, key).0), ())
     }
 
     fn answered(
@@ -43,7 +43,7 @@ impl Simulated for Watches {
         outcome: replica::Outcome<kv::Reply>,
         responder: Option<Responder<'_, Store>>,
     ) -> Result<Next<Self>, InvalidResponse> {
-        match (Asking::begin(self, op, key).0, responder.and_then(|responder| responder.background)) {
+        match (StoreOps::begin(self, op, key).0, responder.and_then(|responder| responder.background)) {
             (Request::Watch(watch), Some(server)) => {
                 self.advance(op, key, (), server.watch(&watch)).map(next)
             }
@@ -56,7 +56,7 @@ impl Simulated for Watches {
 /// The simulator's `lock` workload, which is called `lease` in real runs.
 impl Simulated for Leases {
     type Machine = Store;
-    type Open = <Leases as Asking>::Open;
+    type Open = <Leases as StoreOps>::Open;
     const HAS_BACKGROUND: bool = true;
     const SITUATIONS: &[&str] = leases::SITUATIONS;
     const AUDIT: Option<Audit> = Some(leases::audit);

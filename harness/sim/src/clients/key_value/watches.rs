@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker::watch::{Event, Op, Received, Ret};
 use history::{Kind, Line};
 use workload::Watches;
-use workload::store::{Asking as _, Request, Watch};
+use workload::store::{Request, StoreOps as _, Watch};
 
 use super::run;
 

@@ -16,7 +16,7 @@ use nix::sys::stat::Mode;
 
 use crate::sys::configure_interface;
 use crate::tracer::Tracer;
-use crate::tracer::call::{Answer, Call, Reply};
+use crate::tracer::call::{Call, CallResult, Reply};
 
 /// The `ioctl` requests whose results depend on the host.
 pub(in crate::tracer) const INTERFACE_REQUESTS: [libc::c_ulong; 3] =
@@ -79,7 +79,7 @@ fn family_of(file: &OwnedFd) -> Option<AddressFamily> {
 }
 
 impl Tracer {
-    pub(in crate::tracer) fn query_interfaces(&mut self, call: &Call) -> Answer {
+    pub(in crate::tracer) fn query_interfaces(&mut self, call: &Call) -> CallResult {
         let host = self.member(call.process).host;
         if let Some(interface) = &mut self.hosts().interface {
             interface.set_address(host)?;

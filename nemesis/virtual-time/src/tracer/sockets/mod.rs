@@ -16,7 +16,7 @@ use nix::sys::stat::fstat;
 
 pub(super) use self::interfaces::{INTERFACE_REQUESTS, Interface};
 use super::Tracer;
-use super::call::{Answer, Call, Reply, SUCCESS, int, size};
+use super::call::{Call, CallResult, Reply, SUCCESS, int, size};
 use super::files::{bytes_of_short_write, bytes_of_write};
 use super::polling::{FileWait, WaitKind, Watched};
 use super::returns::Return;
@@ -98,7 +98,7 @@ impl Tracer {
         Ok(is_tcp.then_some((status.st_ino, file)))
     }
 
-    pub(super) fn socket(&mut self, call: &Call) -> Answer {
+    pub(super) fn socket(&mut self, call: &Call) -> CallResult {
         let [family, kind, ..] = call.arguments().map(int);
         let is_stream = kind & !(libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC) == libc::SOCK_STREAM;
         match family {
@@ -128,7 +128,7 @@ impl Tracer {
         Ok(())
     }
 
-    pub(super) fn bind(&mut self, call: &Call) -> Answer {
+    pub(super) fn bind(&mut self, call: &Call) -> CallResult {
         if let Some((id, file)) = self.socket_of(call)? {
             let options = &self.tcp_socket(id).expect("it was just found").options;
             let shares_port = options.contains_key(&(libc::SOL_SOCKET, libc::SO_REUSEPORT));
@@ -147,13 +147,13 @@ impl Tracer {
         Ok(Reply::Kernel)
     }
 
-    pub(super) fn listen(&mut self, call: &Call) -> Answer {
+    pub(super) fn listen(&mut self, call: &Call) -> CallResult {
         let Some((id, file)) = self.socket_of(call)? else { return Ok(Reply::Kernel) };
         self.hosts().network.listen(id, &file)?;
         SUCCESS
     }
 
-    pub(super) fn connect(&mut self, call: &Call) -> Answer {
+    pub(super) fn connect(&mut self, call: &Call) -> CallResult {
         let Some((id, file)) = self.socket_of(call)? else {
             let file = self.copy_descriptor(call, int(call.arguments()[0]))?;
             return self.show_interface(call, &file).map(|()| Reply::Kernel);
@@ -190,7 +190,7 @@ impl Tracer {
     }
 
     /// Completes a call whose socket has become ready.
-    pub(super) fn use_socket(&mut self, call: &Call, id: SocketId, file: OwnedFd) -> Answer {
+    pub(super) fn use_socket(&mut self, call: &Call, id: SocketId, file: OwnedFd) -> CallResult {
         let is_read = matches!(
             call.number(),
             libc::SYS_read | libc::SYS_readv | libc::SYS_recvfrom | libc::SYS_recvmsg
@@ -268,7 +268,7 @@ impl Tracer {
     }
 
     #[expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
-    fn try_again_soon(&mut self, call: &Call) -> Answer {
+    fn try_again_soon(&mut self, call: &Call) -> CallResult {
         self.scheduler.force_sleep(call.thread, RETRY_INTERVAL);
         Ok(Reply::Wait(Wait::Turn))
     }
@@ -276,7 +276,7 @@ impl Tracer {
     /// Sends without blocking in the kernel, where a long write would wait for a stopped reader. For TCP, the
     /// network copies the bytes from the program's memory. A pipe or a real Unix socket gets a partial write,
     /// as if a signal had interrupted it.
-    fn send(&mut self, call: &Call, id: SocketId, file: OwnedFd) -> Answer {
+    fn send(&mut self, call: &Call, id: SocketId, file: OwnedFd) -> CallResult {
         let is_tcp = self.tcp_socket(id).is_some();
         if is_tcp {
             let host = self.member(call.process).host;
@@ -366,7 +366,7 @@ impl Tracer {
     }
 
     /// Handles `getsockname` and `getpeername`.
-    pub(super) fn socket_address(&mut self, call: &Call) -> Answer {
+    pub(super) fn socket_address(&mut self, call: &Call) -> CallResult {
         let Some((id, _)) = self.socket_of(call)? else { return Ok(Reply::Kernel) };
         let socket = self.tcp_socket(id).expect("it was just found");
         let address = match socket.state {

@@ -7,7 +7,7 @@ use nix::libc;
 use super::{take_error, write_sized};
 use crate::network::State;
 use crate::tracer::Tracer;
-use crate::tracer::call::{Answer, Call, Reply, SUCCESS, int, size};
+use crate::tracer::call::{Call, CallResult, Reply, SUCCESS, int, size};
 
 /// The maximum stored size of an option's value, in bytes.
 const MAX_OPTION: usize = 64;
@@ -16,7 +16,7 @@ const KERNEL_OPTIONS: [i32; 4] = [libc::SO_ACCEPTCONN, libc::SO_RCVTIMEO, libc::
 const SEGMENT_SIZE: i32 = 1460;
 
 impl Tracer {
-    pub(in crate::tracer) fn set_option(&mut self, call: &Call) -> Answer {
+    pub(in crate::tracer) fn set_option(&mut self, call: &Call) -> CallResult {
         let [_, level, name, value, length, _] = call.arguments();
         let option = (int(level), int(name));
         let Some((id, _)) = self.socket_of(call)?.filter(|_| !is_for_kernel(option)) else {
@@ -28,7 +28,7 @@ impl Tracer {
         SUCCESS
     }
 
-    pub(in crate::tracer) fn get_option(&mut self, call: &Call) -> Answer {
+    pub(in crate::tracer) fn get_option(&mut self, call: &Call) -> CallResult {
         let [_, level, name, value, length, _] = call.arguments();
         let option = (int(level), int(name));
         let Some((id, file)) = self.socket_of(call)?.filter(|_| !is_for_kernel(option)) else {

@@ -11,7 +11,7 @@ use nix::libc;
 use nix::sys::stat::{FileStat, stat};
 
 use crate::tracer::Tracer;
-use crate::tracer::call::{Answer, Call, Reply, int};
+use crate::tracer::call::{Call, CallResult, Reply, int};
 use crate::tracer::returns::Return;
 
 /// Describes how a system call names its file. The number is the index of the argument.
@@ -85,14 +85,14 @@ fn descriptor_path(call: &Call, descriptor: i32) -> PathBuf {
 }
 
 impl Tracer {
-    pub(in crate::tracer) fn change_file(&mut self, call: &Call) -> Answer {
+    pub(in crate::tracer) fn change_file(&mut self, call: &Call) -> CallResult {
         self.follow(call, call.registers(), Return::FileChange)
     }
 
     /// Handles a shared `mmap`. If it is writable, records that the file can now change without a system
     /// call.
     #[expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
-    pub(in crate::tracer) fn map_file(&mut self, call: &Call) -> Answer {
+    pub(in crate::tracer) fn map_file(&mut self, call: &Call) -> CallResult {
         let [_, _, protection, _, descriptor, _] = call.arguments();
         if int(protection) & libc::PROT_WRITE != 0
             && let Some(file) = self.own_file(&descriptor_path(call, int(descriptor)))

@@ -3,7 +3,7 @@
 use nix::libc::{self, user_regs_struct};
 
 use crate::tracer::Tracer;
-use crate::tracer::call::{Answer, Call, Reply, int};
+use crate::tracer::call::{Call, CallResult, Reply, int};
 use crate::tracer::returns::Return;
 
 /// Pairs of a blocking `fcntl` lock command and its nonblocking equivalent.
@@ -13,7 +13,7 @@ pub(in crate::tracer) const LOCK_COMMANDS: [(i32, i32); 2] =
 impl Tracer {
     /// Turns a blocking lock call into repeated nonblocking attempts. Blocking in the kernel would deadlock,
     /// because the lock's holder can't run in the meantime.
-    pub(in crate::tracer) fn lock(&mut self, call: &Call) -> Answer {
+    pub(in crate::tracer) fn lock(&mut self, call: &Call) -> CallResult {
         let command = int(call.arguments()[1]);
         let attempt = if call.number() == libc::SYS_flock {
             (command & libc::LOCK_NB == 0).then_some(command | libc::LOCK_NB)

@@ -15,13 +15,13 @@ pub(super) use self::changes::changes_files;
 pub(super) use self::locks::LOCK_COMMANDS;
 pub(super) use self::statistics::Statistics;
 use super::Tracer;
-use super::call::{Answer, Call, Reply};
+use super::call::{Call, CallResult, Reply};
 use crate::cluster::FILES;
 
 impl Tracer {
     /// Handles the calls that must take no virtual time, because their number depends on the machine. For
     /// example, a longer `PATH` makes a shell `stat` more files. Returns `None` for all other calls.
-    pub(super) fn answer_for_free(&mut self, call: &Call) -> Option<Answer> {
+    pub(super) fn answer_for_free(&mut self, call: &Call) -> Option<CallResult> {
         let device = self.hosts.as_ref()?.device;
         let [first, second, ..] = call.arguments();
         let path = match call.number() {
@@ -29,8 +29,8 @@ impl Tracer {
             libc::SYS_newfstatat | libc::SYS_statx => second,
             libc::SYS_read => {
                 let (file, status) = self.inspect(call, first).ok()?;
-                if let Some(answer) = self.read_statistics(call, &file, &status) {
-                    return Some(answer);
+                if let Some(result) = self.read_statistics(call, &file, &status) {
+                    return Some(result);
                 }
                 self.inspected = Some((file, status));
                 let is_foreign = status.st_mode & libc::S_IFMT == libc::S_IFREG && status.st_dev != device;

@@ -15,7 +15,7 @@ use nix::unistd::{Whence, lseek};
 
 use crate::scheduler::Time;
 use crate::tracer::Tracer;
-use crate::tracer::call::{Answer, Call, Reply, size};
+use crate::tracer::call::{Call, CallResult, Reply, size};
 use crate::tracer::clocks::{SECOND, TICK, origin};
 
 /// Every process appears to use 16 MiB. Zero would be simpler, but programs divide by it.
@@ -37,7 +37,7 @@ impl Tracer {
         call: &Call,
         file: &OwnedFd,
         status: &FileStat,
-    ) -> Option<Answer> {
+    ) -> Option<CallResult> {
         let is_in_proc = status.st_dev == self.hosts.as_ref()?.proc_device;
         if !is_in_proc || call.number() != libc::SYS_read || !self.is_on_node(call.process) {
             return None;
@@ -48,7 +48,7 @@ impl Tracer {
 }
 
 impl Statistics {
-    fn read(&mut self, call: &Call, file: &OwnedFd, inode: ino_t, now: Time) -> Answer {
+    fn read(&mut self, call: &Call, file: &OwnedFd, inode: ino_t, now: Time) -> CallResult {
         // Get the program's file offset from our duplicate descriptor, which shares that offset.
         let Ok(position) = lseek(file, 0, Whence::SeekCur) else { return Ok(Reply::Kernel) };
         if position == 0 || self.0.as_ref().is_none_or(|(latest, _)| *latest != inode) {

@@ -15,7 +15,7 @@ use nix::unistd::{Whence, lseek};
 
 use crate::scheduler::Time;
 use crate::tracer::Tracer;
-use crate::tracer::call::{Answer, Call, Reply, SUCCESS, int};
+use crate::tracer::call::{Call, CallResult, Reply, SUCCESS, int};
 use crate::tracer::clocks::MILLISECOND;
 use crate::tracer::returns::Return;
 use crate::tracer::waits::Wait;
@@ -62,7 +62,7 @@ impl Tracer {
         call: &Call,
         file: OwnedFd,
         status: &FileStat,
-    ) -> Answer {
+    ) -> CallResult {
         self.touch(call.process, status);
         let is_mirrored = self
             .hosts
@@ -107,7 +107,7 @@ impl Tracer {
         Ok(())
     }
 
-    pub(in crate::tracer) fn sync(&mut self, call: &Call) -> Answer {
+    pub(in crate::tracer) fn sync(&mut self, call: &Call) -> CallResult {
         let [descriptor, _, flags, ..] = call.arguments();
         match call.number() {
             libc::SYS_msync if int(flags) & libc::MS_SYNC == 0 => Ok(Reply::Kernel),
@@ -120,7 +120,7 @@ impl Tracer {
         }
     }
 
-    fn await_disk(&mut self, call: &Call, file: Option<OwnedFd>) -> Answer {
+    fn await_disk(&mut self, call: &Call, file: Option<OwnedFd>) -> CallResult {
         let length = self.hosts().cluster.sync_time.as_nanos().try_into().map_err(|_| Errno::EINVAL)?;
         self.scheduler.wait(call.thread, Some(self.after(length)));
         Ok(Reply::Wait(Wait::Sync(file)))
@@ -128,7 +128,7 @@ impl Tracer {
 
     /// Completes a sync or synchronous write after its simulated latency. Keeps it waiting if the host's
     /// syncs are blocked.
-    pub(in crate::tracer) fn end_sync(&mut self, call: &Call, file: Option<OwnedFd>) -> Answer {
+    pub(in crate::tracer) fn end_sync(&mut self, call: &Call, file: Option<OwnedFd>) -> CallResult {
         let host = self.member(call.process).host;
         if self.hosts().disks.is_held(host) {
             self.scheduler.wait(call.thread, Some(self.after(HOLD_INTERVAL)));

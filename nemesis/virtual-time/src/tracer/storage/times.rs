@@ -14,7 +14,7 @@ use nix::sys::stat::{FileStat, makedev};
 
 use crate::scheduler::{ThreadId, Time};
 use crate::tracer::Tracer;
-use crate::tracer::call::{Answer, Call};
+use crate::tracer::call::{Call, CallResult};
 use crate::tracer::clocks::{NANOSECOND, write_time};
 use crate::tracer::returns::Return;
 
@@ -32,7 +32,7 @@ const STAT_TIMES: [usize; 3] =
 const MARGIN: Duration = Duration::from_secs(2);
 
 impl Tracer {
-    pub(in crate::tracer) fn stat(&mut self, call: &Call) -> Answer {
+    pub(in crate::tracer) fn stat(&mut self, call: &Call) -> CallResult {
         self.follow(call, call.registers(), Return::Status)
     }
 

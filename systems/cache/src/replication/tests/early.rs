@@ -79,19 +79,19 @@ fn replaced_primary_counts_acknowledged_writes_that_its_successor_lacks() {
 #[test]
 fn replicas_count_once_they_have_all_acknowledged_writes() {
     let mut cluster = TestCluster::with_window(Some(WINDOW));
-    let mut asked = Asked::default();
-    assert_eq!(cluster.nodes[&1].replicas_with(&asked), Some(2));
-    asked.add(&cluster.ask(1, "SET a 1").1.unwrap());
-    assert_eq!(cluster.nodes[&1].replicas_with(&asked), Some(0));
+    let mut invocation = AwaitedBatches::default();
+    assert_eq!(cluster.nodes[&1].replicas_with(&invocation), Some(2));
+    invocation.add(&cluster.ask(1, "SET a 1").1.unwrap());
+    assert_eq!(cluster.nodes[&1].replicas_with(&invocation), Some(0));
     cluster.deliver(1, 2);
     cluster.deliver(2, 1);
-    assert_eq!(cluster.nodes[&1].replicas_with(&asked), Some(1));
+    assert_eq!(cluster.nodes[&1].replicas_with(&invocation), Some(1));
     cluster.settle();
-    assert_eq!(cluster.nodes[&1].replicas_with(&asked), Some(2));
+    assert_eq!(cluster.nodes[&1].replicas_with(&invocation), Some(2));
     cluster.change(2, 2, &[2, 3], None);
     cluster.learn(1);
     assert_eq!(
-        cluster.nodes[&1].replicas_with(&asked),
+        cluster.nodes[&1].replicas_with(&invocation),
         Some(0),
         "it has no replicas, and nothing is missing"
     );
@@ -100,9 +100,9 @@ fn replicas_count_once_they_have_all_acknowledged_writes() {
 #[test]
 fn replaced_primary_cannot_count_replicas() {
     let mut cluster = TestCluster::with_window(Some(WINDOW));
-    let mut asked = Asked::default();
-    asked.add(&cluster.ask(1, "SET a 1").1.unwrap());
+    let mut invocation = AwaitedBatches::default();
+    invocation.add(&cluster.ask(1, "SET a 1").1.unwrap());
     cluster.change(2, 2, &[2, 3], None);
     cluster.learn(1);
-    assert_eq!(cluster.nodes[&1].replicas_with(&asked), None);
+    assert_eq!(cluster.nodes[&1].replicas_with(&invocation), None);
 }

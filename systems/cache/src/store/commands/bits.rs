@@ -168,7 +168,7 @@ pub(crate) fn bitfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (mut has_changed, mut has_succeeded) = (false, false);
     for (field, action, overflow) in actions {
         let old = field.read(call.string(Call::find, key)?.0);
-        let (new, answer) = match action {
+        let (new, response) = match action {
             Action::Get => {
                 call.integer(old)?;
                 continue;
@@ -186,8 +186,8 @@ pub(crate) fn bitfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         };
         has_succeeded |= new.is_some();
         has_changed |= field.write(call, key, new.unwrap_or(old))?;
-        match answer {
-            Some(answer) => call.integer(answer)?,
+        match response {
+            Some(response) => call.integer(response)?,
             None => call.out().nil(),
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use raft::script::Cluster;
-use raft::{Answer, Change, Membership, NodeId, RequestError, Role, Timer, Unchanged};
+use raft::{Change, ClientResponse, Membership, NodeId, RequestError, Role, Timer, Unchanged};
 
 use super::{LATER, core, elect, heartbeat};
 
@@ -148,13 +148,14 @@ fn interrupted_transfer_ends() {
                 cluster.timeout(ID[1], Timer::Election);
             }
             recover(&mut cluster);
-            let answered = |answer: &Answer| {
+            let answered = |response: &ClientResponse| {
                 matches!(
-                    answer,
-                    Answer::Transferred { .. } | Answer::Rejected { why: RequestError::Untransferred, .. }
+                    response,
+                    ClientResponse::Transferred { .. }
+                        | ClientResponse::Rejected { why: RequestError::Untransferred, .. }
                 )
             };
-            let heard = cluster.answers.iter().filter(|(_, answer)| answered(answer)).count();
+            let heard = cluster.answers.iter().filter(|(_, response)| answered(response)).count();
             assert!(heard == 1 || lost == 1, "the request is answered once");
         }
     }
@@ -163,7 +164,7 @@ fn interrupted_transfer_ends() {
 /// Pops the last response, and returns the reason if it is a rejection.
 fn rejected(cluster: &mut Cluster) -> Option<RequestError> {
     match cluster.answers.pop() {
-        Some((_, Answer::Rejected { why, .. })) => Some(why),
+        Some((_, ClientResponse::Rejected { why, .. })) => Some(why),
         _ => None,
     }
 }

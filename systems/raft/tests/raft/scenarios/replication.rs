@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use raft::script::Cluster;
 use raft::{
-    Answer, Checkpoint, Config, Diverged, EntryId, Index, Input, Log, Membership, Message, NodeId, Now,
-    Output, Proposal, Raft, Request, RequestError, RequestId, Restored, SessionId, Suffix, Voters, Wanted,
+    Checkpoint, ClientResponse, Config, Diverged, EntryId, Index, Input, Log, Membership, Message, NodeId,
+    Now, Output, Proposal, Raft, Request, RequestError, RequestId, Restored, SessionId, Suffix, Voters,
+    Wanted,
 };
 
 use super::{LATER, core, elect, entries, heartbeat, receive, restart_with, terms};
@@ -130,12 +131,12 @@ fn append_accepted_only_after_matching_entry() {
         let log: Vec<u64> =
             raft.log().between(Index(0), raft.log().last().index).iter().map(|e| e.id.term.0).collect();
         assert_eq!(log, then, "{has:?} gets {comes:?} after {index}@t{term}");
-        let answers = || out.send_now.iter().chain(&out.send_after);
-        let matched = answers().find_map(|sent| match sent.message {
+        let responses = || out.send_now.iter().chain(&out.send_after);
+        let matched = responses().find_map(|sent| match sent.message {
             Message::Matched { upto } => Some(upto.0),
             _ => None,
         });
-        let rejected = answers().any(|sent| matches!(sent.message, Message::Diverged { .. }));
+        let rejected = responses().any(|sent| matches!(sent.message, Message::Diverged { .. }));
         assert_eq!(
             (matched, rejected),
             (agrees, agrees.is_none()),
@@ -192,10 +193,10 @@ fn proposals_limited_by_size() {
     });
     elect(&mut cluster, NodeId(1));
     let rejected = |cluster: &mut Cluster| {
-        let answers = cluster.answers.drain(..);
-        answers
-            .filter_map(|(_, answer)| match answer {
-                Answer::Rejected { id, why } => Some((id.seq, why)),
+        let responses = cluster.answers.drain(..);
+        responses
+            .filter_map(|(_, response)| match response {
+                ClientResponse::Rejected { id, why } => Some((id.seq, why)),
                 _ => None,
             })
             .collect::<Vec<_>>()

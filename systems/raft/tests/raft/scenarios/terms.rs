@@ -102,8 +102,8 @@ fn old_term_changes_nothing() {
             let called = format!("{role} hears {message}");
             raft.step(now, receive(3, 2, 1, message), &mut out);
             assert_eq!(raft, before, "{called}");
-            let answers = out.send_now.iter().all(|envelope| envelope.message == Message::Outdated);
-            assert!(answers && out.send_after.is_empty() && out.persist.is_empty(), "{called}");
+            let responses = out.send_now.iter().all(|envelope| envelope.message == Message::Outdated);
+            assert!(responses && out.send_after.is_empty() && out.persist.is_empty(), "{called}");
         }
     }
 }

@@ -55,8 +55,8 @@ async fn delete_keys_at(address: SocketAddr, login: &Login, prefix: &str) -> Res
 }
 
 /// Parses a `SCAN` response into the next cursor and the keys.
-fn page(answer: &Reply) -> Option<(Bytes, Vec<Bytes>)> {
-    let Reply::List(page) = answer else { return None };
+fn page(response: &Reply) -> Option<(Bytes, Vec<Bytes>)> {
+    let Reply::List(page) = response else { return None };
     let [Reply::Text(next), Reply::List(keys)] = &page[..] else { return None };
     let name = |key: &Reply| if let Reply::Text(name) = key { Some(name.clone()) } else { None };
     Some((next.clone(), keys.iter().map(name).collect::<Option<_>>()?))

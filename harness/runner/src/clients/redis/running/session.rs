@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use tokio::time::timeout;
-use workload::redis::{Answer, Reply};
+use workload::redis::{RedisResponse, Reply};
 
 use crate::clients::redis::probe::{Fields, text};
 use crate::clients::redis::{Connection, late, resp};
@@ -47,9 +47,9 @@ async fn in_time<T>(login: &Login, work: impl Future<Output = std::io::Result<T>
     timeout(limit, work).await.map_err(|_| late(limit))?.map_err(|error| error.to_string())
 }
 
-fn reply_of(answer: Answer) -> Result<Reply, String> {
-    match answer {
-        Answer::Reply(reply) => Ok(reply),
-        Answer::Error(why) => Err(why),
+fn reply_of(response: RedisResponse) -> Result<Reply, String> {
+    match response {
+        RedisResponse::Reply(reply) => Ok(reply),
+        RedisResponse::Error(why) => Err(why),
     }
 }

@@ -101,12 +101,12 @@ fn only_running_containers_resolve() {
         query.questions.push(Question::new(Name::new_unchecked(name), kind.into(), CLASS::IN.into(), false));
         let response = dns.respond(&query.build_bytes_vec().unwrap(), &[]).unwrap();
         let response = Packet::parse(&response).unwrap();
-        let answers = response.answers.iter().map(|answer| match &answer.rdata {
+        let responses = response.answers.iter().map(|response| match &response.rdata {
             RData::A(record) => Ipv4Addr::from(record.address).to_string(),
             RData::PTR(name) => name.0.to_string(),
             other => panic!("{other:?}"),
         });
-        (response.rcode() == RCODE::NoError).then(|| answers.sorted().join(" "))
+        (response.rcode() == RCODE::NoError).then(|| responses.sorted().join(" "))
     };
     assert_eq!(ask("WEB", TYPE::A).unwrap(), "10.77.0.1 10.77.0.2");
     assert_eq!(ask("app", TYPE::AAAA).unwrap(), "");
@@ -132,9 +132,9 @@ fn alias_of_a_link_is_private_to_its_service() {
 
     for (links, host) in [(links, 3), (Vec::new(), 2)] {
         let response = dns.respond(&query.build_bytes_vec().unwrap(), &links).unwrap();
-        let answers = Packet::parse(&response).unwrap().answers;
-        assert_eq!(answers.len(), 1);
-        assert_eq!(answers[0].rdata, RData::A(Ipv4Addr::new(10, 77, 0, host).into()));
+        let responses = Packet::parse(&response).unwrap().answers;
+        assert_eq!(responses.len(), 1);
+        assert_eq!(responses[0].rdata, RData::A(Ipv4Addr::new(10, 77, 0, host).into()));
     }
 }
 

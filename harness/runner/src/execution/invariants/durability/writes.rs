@@ -162,7 +162,7 @@ pub(super) fn attempts_of<'a>(
     history: &'a History<Call, Value>,
     op: &str,
 ) -> impl DoubleEndedIterator<Item = &'a Attempt<Call, Value>> {
-    history.attempts.iter().filter(move |attempt| attempt.op.ask().f == op)
+    history.attempts.iter().filter(move |attempt| attempt.op.invocation().f == op)
 }
 
 /// Returns a field's unredacted values, each in normalized and original form. Prefers an argument to a result
@@ -173,7 +173,7 @@ fn values_of(
     secrets: &Secrets,
 ) -> Option<Vec<(Id, String)>> {
     let is_argument = attempt.op.argument(&field.path[0]).is_some();
-    let mut whole = if is_argument { attempt.op.ask().value } else { attempt.ret()?.clone() };
+    let mut whole = if is_argument { attempt.op.invocation().value } else { attempt.ret()?.clone() };
     secrets.reveal(&mut whole);
     let values = select(&whole, &field.path).filter(|_| !whole.is_null())?;
     values.into_iter().map(|value| Some((Id::from_json(value)?, text_of(value)))).collect()

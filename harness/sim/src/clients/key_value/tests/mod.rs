@@ -7,24 +7,24 @@ use checker::Budget;
 use history::Outcome;
 use kv::{Answer, KvError, Reply, Revision};
 use replica::{Failed, Unknown};
-use workload::store::Asked;
+use workload::store::NextStep;
 use workload::{Banks, Counters, ListAppend, Registers, Sets, UniqueIds};
 
-use super::{Asking, Call, answered};
+use super::{Call, StoreOps, answered};
 use crate::system::Machine as _;
 use store::{Sent, StoreBug, play, play_and_watch};
 
 const OPS: usize = 1500;
 
 /// Runs a workload and checks it with the workload's own checker.
-fn verdict<W: Asking>(workload: &W, seed: u64, bug: StoreBug) -> &'static str {
+fn verdict<W: StoreOps>(workload: &W, seed: u64, bug: StoreBug) -> &'static str {
     let history = play(workload, seed, bug, OPS);
     let [checker] = &workload.checkers()[..] else { panic!("one checker") };
     checker.check(&history, &Budget::default()).word()
 }
 
 #[track_caller]
-fn assert_valid<W: Asking>(workload: &W) {
+fn assert_valid<W: StoreOps>(workload: &W) {
     for seed in 0..10 {
         assert_eq!(verdict(workload, seed, StoreBug::None), "valid", "seed {seed}");
     }
@@ -45,7 +45,7 @@ const BUGS: [StoreBug; 3] = [StoreBug::OldReads, StoreBug::LostWrites, StoreBug:
 
 /// Asserts that the workload detects these store bugs, and no others.
 #[track_caller]
-fn assert_detects<W: Asking>(workload: &W, detected: &[StoreBug]) {
+fn assert_detects<W: StoreOps>(workload: &W, detected: &[StoreBug]) {
     for bug in BUGS {
         let expected = if detected.contains(&bug) { "invalid" } else { "valid" };
         for seed in 0..2 {
@@ -71,7 +71,7 @@ fn store_bug_is_found_by_expected_workloads_only() {
 }
 
 /// Checks how each call of a workload handles rejections, timeouts and invalid responses.
-fn assert_calls_are_classified<W: Asking>(workload: &W) {
+fn assert_calls_are_classified<W: StoreOps>(workload: &W) {
     let mut calls = 0;
     play_and_watch(workload, 1, StoreBug::None, 300, &mut |sent| {
         rejected_call_fails_and_unanswered_write_is_info(&sent);
@@ -81,16 +81,16 @@ fn assert_calls_are_classified<W: Asking>(workload: &W) {
     assert!(calls >= 300);
 }
 
-fn understood<W: Asking>(sent: &Sent<'_, W>, outcome: replica::Outcome<Reply>) -> Option<Outcome<W::Ret>> {
+fn understood<W: StoreOps>(sent: &Sent<'_, W>, outcome: replica::Outcome<Reply>) -> Option<Outcome<W::Ret>> {
     let changes = kv::Store::changes(sent.call);
     match answered(sent.workload, sent.op, sent.key, sent.open.clone(), changes, outcome) {
-        Ok(Asked::Over(outcome)) => Some(outcome),
-        Ok(Asked::Again(..)) => panic!("an op cannot go on without a reply"),
+        Ok(NextStep::Over(outcome)) => Some(outcome),
+        Ok(NextStep::Again(..)) => panic!("an op cannot go on without a reply"),
         Err(_) => None,
     }
 }
 
-fn rejected_call_fails_and_unanswered_write_is_info<W: Asking>(sent: &Sent<'_, W>) {
+fn rejected_call_fails_and_unanswered_write_is_info<W: StoreOps>(sent: &Sent<'_, W>) {
     let rejected = understood(sent, replica::Outcome::Failed(Failed::Overwritten));
     assert!(matches!(rejected, Some(Outcome::Fail(_))), "{rejected:?}");
     let writes = matches!(sent.call, Call::Write { .. });
@@ -103,7 +103,7 @@ fn rejected_call_fails_and_unanswered_write_is_info<W: Asking>(sent: &Sent<'_, W
     }
 }
 
-fn invalid_response_is_reported<W: Asking>(sent: &Sent<'_, W>) {
+fn invalid_response_is_reported<W: StoreOps>(sent: &Sent<'_, W>) {
     for result in [Ok(Answer::Compacted), Ok(Answer::Size(1)), Err(KvError::EmptyKey)] {
         let reply = Reply { revision: Revision(7), result };
         assert!(understood(sent, replica::Outcome::Done(reply)).is_none(), "{:?}", sent.call);
@@ -123,7 +123,7 @@ fn every_call_classifies_rejection_timeout_and_invalid_response() {
 
 /// Runs a workload, and asserts that at least this percentage of its ops succeed.
 #[track_caller]
-fn assert_success_rate<W: Asking>(workload: &W, min_percent: usize) {
+fn assert_success_rate<W: StoreOps>(workload: &W, min_percent: usize) {
     let history = play(workload, 1, StoreBug::None, OPS);
     let ok = history.attempts.iter().filter(|attempt| attempt.ret().is_some()).count();
     let percent = 100 * ok / history.attempts.len();

@@ -8,10 +8,10 @@ use checker::{bank, counter, register, set};
 use history::{Key, MicroOp, Outcome, Seen, Txn, TxnRead};
 use kv::{Command, LeaseId, Put, Reply, Store};
 use raft::StateMachine;
-use workload::store::{Asked, InvalidResponse, OVERTAKEN};
+use workload::store::{InvalidResponse, NextStep, OVERTAKEN};
 use workload::{Banks, Counters, ListAppend, Registers, Sets, UniqueIds};
 
-use crate::clients::key_value::{Asking, Call, answered, call};
+use crate::clients::key_value::{Call, StoreOps, answered, call};
 
 fn key(name: &str) -> Key {
     Key::new(name)
@@ -28,7 +28,7 @@ fn execute(store: &mut Store, call: &Call) -> Reply {
 }
 
 /// Executes all calls of an op. Runs `between` between consecutive calls, to simulate a concurrent client.
-fn ask_while<W: Asking>(
+fn ask_while<W: StoreOps>(
     workload: &W,
     store: &mut Store,
     name: &str,
@@ -41,14 +41,14 @@ fn ask_while<W: Asking>(
         let changes = request.changes();
         let reply = execute(store, &call(request));
         match answered(workload, op, Some(&key), open, changes, replica::Outcome::Done(reply))? {
-            Asked::Over(outcome) => return Ok(outcome),
-            Asked::Again(next, remembered) => (request, open) = (next, remembered),
+            NextStep::Over(outcome) => return Ok(outcome),
+            NextStep::Again(next, remembered) => (request, open) = (next, remembered),
         }
         between(store);
     }
 }
 
-fn ask<W: Asking>(workload: &W, store: &mut Store, name: &str, op: &W::Op) -> W::Ret {
+fn ask<W: StoreOps>(workload: &W, store: &mut Store, name: &str, op: &W::Op) -> W::Ret {
     match ask_while(workload, store, name, op, |_| {}) {
         Ok(Outcome::Ok(ret)) => ret,
         other => panic!("{other:?}"),
@@ -63,7 +63,7 @@ fn put(store: &mut Store, key: &str, value: &str) {
     store.execute(&Command::Put(put)).result.unwrap();
 }
 
-fn invalid_response<W: Asking>(workload: &W, entry: (&str, &str), op: &W::Op) -> String {
+fn invalid_response<W: StoreOps>(workload: &W, entry: (&str, &str), op: &W::Op) -> String {
     let mut store = Store::new();
     put(&mut store, entry.0, entry.1);
     match ask_while(workload, &mut store, "k1", op, |_| {}) {

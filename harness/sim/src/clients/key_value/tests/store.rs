@@ -12,10 +12,10 @@ use raft::StateMachine;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use replica::{Failed, Unknown};
-use workload::store::{Asked, Request};
+use workload::store::{NextStep, Request};
 use workload::{Generator, Next, Now};
 
-use crate::clients::key_value::{Asking, Call, answered, call};
+use crate::clients::key_value::{Call, StoreOps, answered, call};
 use crate::system::Machine as _;
 
 /// A planted store bug that triggers at random.
@@ -114,7 +114,7 @@ impl TestStore {
 }
 
 /// An op in progress.
-struct Underway<W: Asking> {
+struct Underway<W: StoreOps> {
     process: Process,
     key: Option<Key>,
     op: W::Op,
@@ -137,7 +137,7 @@ impl Stage {
 }
 
 /// A call that is about to be made.
-pub(super) struct Sent<'a, W: Asking> {
+pub(super) struct Sent<'a, W: StoreOps> {
     pub(crate) workload: &'a W,
     pub(crate) op: &'a W::Op,
     pub(crate) key: Option<&'a Key>,
@@ -147,12 +147,17 @@ pub(super) struct Sent<'a, W: Asking> {
 
 /// Runs `ops` ops of a workload against a test store with this bug, followed by the final reads. Returns the
 /// history.
-pub(super) fn play<W: Asking>(workload: &W, seed: u64, bug: StoreBug, ops: usize) -> History<W::Op, W::Ret> {
+pub(super) fn play<W: StoreOps>(
+    workload: &W,
+    seed: u64,
+    bug: StoreBug,
+    ops: usize,
+) -> History<W::Op, W::Ret> {
     play_and_watch(workload, seed, bug, ops, &mut |_| {})
 }
 
 /// Like [`play`]; `watch` sees every call.
-pub(super) fn play_and_watch<W: Asking>(
+pub(super) fn play_and_watch<W: StoreOps>(
     workload: &W,
     seed: u64,
     bug: StoreBug,
@@ -172,7 +177,7 @@ pub(super) fn play_and_watch<W: Asking>(
     run.pairing.finish()
 }
 
-struct Run<'a, W: Asking> {
+struct Run<'a, W: StoreOps> {
     workload: &'a W,
     generator: Box<dyn Generator<Op = W::Op, Ret = W::Ret>>,
     store: TestStore,
@@ -181,7 +186,7 @@ struct Run<'a, W: Asking> {
     pairing: Pairing<W::Op, W::Ret>,
 }
 
-impl<W: Asking> Run<'_, W> {
+impl<W: StoreOps> Run<'_, W> {
     fn phase(&mut self, ops: usize, watch: &mut dyn FnMut(Sent<'_, W>)) {
         let mut asked = 0;
         let mut underway: Vec<Underway<W>> = Vec::new();
@@ -225,13 +230,13 @@ impl<W: Asking> Run<'_, W> {
             }
             Stage::Ended { changes, outcome } => {
                 match answered(self.workload, &op, key.as_ref(), open, changes, outcome).unwrap() {
-                    Asked::Over(outcome) => {
+                    NextStep::Over(outcome) => {
                         let retired = matches!(outcome, Outcome::Info(_));
                         self.free.insert(if retired { Process(process.0 + CONCURRENCY) } else { process });
                         self.push(process, key, outcome.into());
                         return None;
                     }
-                    Asked::Again(request, open) => {
+                    NextStep::Again(request, open) => {
                         return Some(Underway { process, key, op, open, stage: Stage::sent(request) });
                     }
                 }

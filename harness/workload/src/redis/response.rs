@@ -41,7 +41,7 @@ pub const REDIRECTIONS: usize = 5;
 
 /// A server's response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Answer {
+pub enum RedisResponse {
     /// The reply to a command that was executed.
     Reply(Reply),
     /// The server's error message. The command was not executed, or only in part.
@@ -51,7 +51,7 @@ pub enum Answer {
 /// The error for bytes that are not a valid RESP response.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("not a valid Redis response: `{0}`")]
-pub struct NotAnAnswer(String);
+pub struct RespError(String);
 
 /// True if this error means that the command definitely had no effect.
 pub fn is_definite(error: &str) -> bool {
@@ -69,33 +69,33 @@ pub fn moved(error: &str) -> Option<&str> {
     error.strip_prefix("MOVED ")?.split(' ').nth(1)
 }
 
-impl Answer {
+impl RedisResponse {
     /// Parses the first response in `bytes`. Returns the response and its length, or `None` if it is
     /// incomplete.
     ///
     /// # Errors
     /// Fails if the bytes don't start with a valid response.
-    pub fn parse(bytes: &[u8]) -> Result<Option<(Answer, usize)>, NotAnAnswer> {
+    pub fn parse(bytes: &[u8]) -> Result<Option<(RedisResponse, usize)>, RespError> {
         parse(bytes, MAX_DEPTH)
     }
 }
 
-impl NotAnAnswer {
+impl RespError {
     /// An error that shows the beginning of these bytes.
-    pub fn of(bytes: &[u8]) -> NotAnAnswer {
-        NotAnAnswer(bytes[..bytes.len().min(40)].escape_ascii().to_string())
+    pub fn of(bytes: &[u8]) -> RespError {
+        RespError(bytes[..bytes.len().min(40)].escape_ascii().to_string())
     }
 }
 
-fn parse(bytes: &[u8], depth: usize) -> Result<Option<(Answer, usize)>, NotAnAnswer> {
-    let bad = NotAnAnswer::of;
+fn parse(bytes: &[u8], depth: usize) -> Result<Option<(RedisResponse, usize)>, RespError> {
+    let bad = RespError::of;
     let Some(end) = bytes.windows(2).position(|pair| pair == b"\r\n") else { return Ok(None) };
     let (kind, text) = bytes[..end].split_first().ok_or_else(|| bad(bytes))?;
     let text = str::from_utf8(text).map_err(|_| bad(bytes))?;
     let rest = &bytes[end + 2..];
     let reply = match kind {
         b'+' => Reply::Text(text.to_owned().into()),
-        b'-' => return Ok(Some((Answer::Error(text.to_owned()), end + 2))),
+        b'-' => return Ok(Some((RedisResponse::Error(text.to_owned()), end + 2))),
         b':' => Reply::Integer(text.parse().map_err(|_| bad(bytes))?),
         b'$' | b'*' if text == "-1" => Reply::Nil,
         b'_' if text.is_empty() => Reply::Nil,
@@ -106,7 +106,7 @@ fn parse(bytes: &[u8], depth: usize) -> Result<Option<(Answer, usize)>, NotAnAns
                 return Err(bad(bytes));
             }
             let reply = Reply::Text(Bytes::copy_from_slice(&rest[..length]));
-            return Ok(Some((Answer::Reply(reply), end + 2 + length + 2)));
+            return Ok(Some((RedisResponse::Reply(reply), end + 2 + length + 2)));
         }
         // RESP3 maps are flattened into lists of keys and values. Sets and push messages also become lists.
         b'%' if depth > 0 => {
@@ -118,7 +118,7 @@ fn parse(bytes: &[u8], depth: usize) -> Result<Option<(Answer, usize)>, NotAnAns
         }
         _ => return Err(bad(bytes)),
     };
-    Ok(Some((Answer::Reply(reply), end + 2)))
+    Ok(Some((RedisResponse::Reply(reply), end + 2)))
 }
 
 fn list(
@@ -126,21 +126,21 @@ fn list(
     count: usize,
     before: usize,
     depth: usize,
-) -> Result<Option<(Answer, usize)>, NotAnAnswer> {
+) -> Result<Option<(RedisResponse, usize)>, RespError> {
     let mut replies = Vec::new();
     let mut at = 0;
     let mut failed = None;
     for _ in 0..count {
-        let Some((answer, length)) = parse(&bytes[at..], depth)? else { return Ok(None) };
+        let Some((response, length)) = parse(&bytes[at..], depth)? else { return Ok(None) };
         at += length;
-        match answer {
-            Answer::Reply(reply) => replies.push(reply),
+        match response {
+            RedisResponse::Reply(reply) => replies.push(reply),
             // If a command in a transaction failed, report the first error as the whole response.
-            Answer::Error(error) => failed = failed.or(Some(error)),
+            RedisResponse::Error(error) => failed = failed.or(Some(error)),
         }
     }
-    let answer = failed.map_or(Answer::Reply(Reply::List(replies)), Answer::Error);
-    Ok(Some((answer, before + at)))
+    let response = failed.map_or(RedisResponse::Reply(Reply::List(replies)), RedisResponse::Error);
+    Ok(Some((response, before + at)))
 }
 
 #[cfg(test)]
@@ -151,23 +151,23 @@ mod tests {
     fn responses_are_parsed_once_complete() {
         let text = |text: &'static str| Reply::Text(text.into());
         for (bytes, expected) in [
-            ("+OK\r\n", Answer::Reply(text("OK"))),
-            ("$4\r\na\r\nb\r\n", Answer::Reply(text("a\r\nb"))),
-            ("$-1\r\n", Answer::Reply(Reply::Nil)),
-            (":-7\r\n", Answer::Reply(Reply::Integer(-7))),
-            ("*0\r\n", Answer::Reply(Reply::List(Vec::new()))),
+            ("+OK\r\n", RedisResponse::Reply(text("OK"))),
+            ("$4\r\na\r\nb\r\n", RedisResponse::Reply(text("a\r\nb"))),
+            ("$-1\r\n", RedisResponse::Reply(Reply::Nil)),
+            (":-7\r\n", RedisResponse::Reply(Reply::Integer(-7))),
+            ("*0\r\n", RedisResponse::Reply(Reply::List(Vec::new()))),
             ("*2\r\n$1\r\na\r\n*1\r\n:3\r\n", {
-                Answer::Reply(Reply::List(vec![text("a"), Reply::List(vec![Reply::Integer(3)])]))
+                RedisResponse::Reply(Reply::List(vec![text("a"), Reply::List(vec![Reply::Integer(3)])]))
             }),
-            ("*2\r\n$1\r\na\r\n-NOPERM no\r\n", Answer::Error("NOPERM no".to_owned())),
-            ("%1\r\n+a\r\n_\r\n", Answer::Reply(Reply::List(vec![text("a"), Reply::Nil]))),
-            ("-LOADING not yet\r\n", Answer::Error("LOADING not yet".to_owned())),
+            ("*2\r\n$1\r\na\r\n-NOPERM no\r\n", RedisResponse::Error("NOPERM no".to_owned())),
+            ("%1\r\n+a\r\n_\r\n", RedisResponse::Reply(Reply::List(vec![text("a"), Reply::Nil]))),
+            ("-LOADING not yet\r\n", RedisResponse::Error("LOADING not yet".to_owned())),
         ] {
             for cut in 0..bytes.len() {
-                assert_eq!(Answer::parse(&bytes.as_bytes()[..cut]), Ok(None), "{bytes:?} up to {cut}");
+                assert_eq!(RedisResponse::parse(&bytes.as_bytes()[..cut]), Ok(None), "{bytes:?} up to {cut}");
             }
             let more = [bytes.as_bytes(), b"+next"].concat();
-            assert_eq!(Answer::parse(&more), Ok(Some((expected, bytes.len()))));
+            assert_eq!(RedisResponse::parse(&more), Ok(Some((expected, bytes.len()))));
         }
     }
 
@@ -177,7 +177,7 @@ mod tests {
         for bytes in
             ["HTTP/1.1 400 Bad Request\r\n", "\r\n", ":x\r\n", "$999999999999\r\n", "$1\r\nabc\r\n", &deep]
         {
-            let error = Answer::parse(bytes.as_bytes()).unwrap_err().to_string();
+            let error = RedisResponse::parse(bytes.as_bytes()).unwrap_err().to_string();
             assert!(error.starts_with("not a valid Redis response: `"), "{error}");
         }
     }
