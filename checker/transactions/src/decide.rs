@@ -15,7 +15,7 @@ use crate::inferred::{Accesses, Inferred};
 use crate::isolation::Isolation;
 use crate::level::{Level, Visibility};
 use crate::meter::Meter;
-use crate::search::{Outcome, Problem, search};
+use crate::search::{Problem, SearchOutcome, search};
 use crate::{Transaction, cycles, explain, replay, uncommitted};
 
 /// The levels that a report can name as the strongest unrefuted level, strongest first.
@@ -134,12 +134,12 @@ impl<'a> Searches<'a> {
         meter.tick(1)?;
         let problem = Problem::new(self.transactions, &self.graph, &self.accesses, self.keys.len(), level);
         match meter.scope(|meter| search(&problem, meter))? {
-            Outcome::Order(order) => {
+            SearchOutcome::Order(order) => {
                 let is_witness = replay::explains(&order, self.transactions, level, self.initial);
                 assert!(is_witness, "the order that was found for {level} does not explain the history");
                 Ok(Some(order))
             }
-            Outcome::Refuted(anomaly) => {
+            SearchOutcome::Refuted(anomaly) => {
                 self.anomalies.push(anomaly);
                 Ok(None)
             }
@@ -151,7 +151,7 @@ impl<'a> Searches<'a> {
         meter.reserve(self.steps * BYTES_PER_STEP)?;
         let initial = self.initial;
         match uncommitted::search(self.transactions, &self.keys, initial) {
-            Outcome::Order(order) => {
+            SearchOutcome::Order(order) => {
                 let is_witness = uncommitted::explains(&order, self.transactions, initial);
                 assert!(
                     is_witness,
@@ -159,7 +159,7 @@ impl<'a> Searches<'a> {
                 );
                 Ok(Decision::Valid(level, order))
             }
-            Outcome::Refuted(anomaly) => {
+            SearchOutcome::Refuted(anomaly) => {
                 let decision = Decision::Invalid(vec![self.violation(&anomaly, level)]);
                 self.anomalies.push(anomaly);
                 Ok(decision)

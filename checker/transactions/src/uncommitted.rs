@@ -13,7 +13,7 @@ use rustc_hash::FxHashMap;
 use crate::anomaly::{Anomaly, Evidence, Kind};
 use crate::graph::{Edges, Node, Paths, Why};
 use crate::inferred::{answered, elements, key_of, number, value};
-use crate::search::Outcome;
+use crate::search::SearchOutcome;
 use crate::{Transaction, cycles};
 
 /// Identifies a write or append by its transaction and micro-op index.
@@ -78,7 +78,7 @@ fn shown(
 }
 
 /// Finds an order of the acknowledged transactions, or an anomaly. `keys` is indexed by key number.
-pub(crate) fn search(transactions: &[&Transaction], keys: &[&Key], initial: &Seen) -> Outcome {
+pub(crate) fn search(transactions: &[&Transaction], keys: &[&Key], initial: &Seen) -> SearchOutcome {
     let numbers: FxHashMap<&Key, u32> = keys.iter().copied().zip(0..).collect();
     let writes = writes(transactions);
     let mut pairs = rustc_hash::FxHashSet::default();
@@ -89,14 +89,14 @@ pub(crate) fn search(transactions: &[&Transaction], keys: &[&Key], initial: &See
             Ok(shown) => shown,
             Err((kind, element)) => {
                 let evidence = Evidence::Reads { key, element, transactions: vec![reader] };
-                return Outcome::Refuted(Anomaly { kind, evidence });
+                return SearchOutcome::Refuted(Anomaly { kind, evidence });
             }
         };
         for pair in shown.windows(2) {
             let [((writer, step), element), ((next, next_step), _)] = [pair[0], pair[1]];
             if writer == next && next_step < step {
                 let evidence = Evidence::Partial { key, element, reader, writer };
-                return Outcome::Refuted(Anomaly { kind: Kind::IncompatibleOrder, evidence });
+                return SearchOutcome::Refuted(Anomaly { kind: Kind::IncompatibleOrder, evidence });
             }
             if pairs.insert((writer, next)) {
                 edges.add(writer, next, Why::Write, key);
@@ -108,9 +108,9 @@ pub(crate) fn search(transactions: &[&Transaction], keys: &[&Key], initial: &See
     let paths = Paths::Upto(Why::Write);
     let (components, reversed) = graph.components(paths, &vec![true; transactions.len()]);
     if !components.is_empty() {
-        return Outcome::Refuted(cycles::among(paths, &graph, transactions));
+        return SearchOutcome::Refuted(cycles::among(paths, &graph, transactions));
     }
-    Outcome::Order(
+    SearchOutcome::Order(
         reversed.into_iter().rev().filter(|node| transactions[*node as usize].ret().is_some()).collect(),
     )
 }

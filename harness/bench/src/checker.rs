@@ -29,7 +29,7 @@ use output::RowReport;
 use peer::{Compared, Files, Peer};
 use report::exit::{CliError, Exit};
 use report::flags::{LONGEST, in_seconds, seconds, unknown};
-use report::{Verdict, render};
+use report::{RunVerdict, render};
 use rows::{Checks, MAX_COMPARED_OPS, Measurement, Row};
 use runner::results::figures::median;
 use serde_json::json;
@@ -167,7 +167,7 @@ fn chosen(
 impl Bench {
     /// Runs the default benchmark on all recorded and generated histories, and prints the results.
     fn plain(&self, as_json: bool) -> Result<Exit, CliError> {
-        let mut outcome = Outcome::default();
+        let mut outcome = BenchResults::default();
         for dir in &self.dirs {
             progress(&format!("{} …", dir.name));
             outcome.push(corpus::measure(dir, &self.options));
@@ -208,7 +208,7 @@ impl Bench {
     /// Implements `--ablation`: measures each case with each checker configuration, and prints the table.
     fn ablation(&self, as_json: bool) -> Result<Exit, CliError> {
         let variants = ablation::variants();
-        let mut outcome = Outcome::default();
+        let mut outcome = BenchResults::default();
         let mut table = Vec::new();
         for dir in &self.dirs {
             let mut cells = Vec::new();
@@ -261,7 +261,7 @@ impl Bench {
     fn against(&self, peer: &Peer, as_json: bool) -> Result<Exit, CliError> {
         peer.check_exists()?;
         let place = tempfile::tempdir().map_err(CliError::internal)?;
-        let mut outcome = Outcome::default();
+        let mut outcome = BenchResults::default();
         for dir in &self.dirs {
             progress(&format!("{} …", dir.name));
             let mut report = RowReport::new(&dir.name, "recorded histories with expected verdicts");
@@ -314,7 +314,7 @@ impl Bench {
         Ok(peer.compare(history, &files, &self.options))
     }
 
-    fn print(&self, outcome: &Outcome, peer: Option<&Peer>, as_json: bool) -> Result<Exit, CliError> {
+    fn print(&self, outcome: &BenchResults, peer: Option<&Peer>, as_json: bool) -> Result<Exit, CliError> {
         if as_json {
             render::json(&json!({
                 "threads": self.threads,
@@ -362,7 +362,7 @@ fn figures(report: &mut RowReport, peer: &str, all: &[Compared]) {
 
 /// The results of all benchmark cases.
 #[derive(Debug, Default)]
-struct Outcome {
+struct BenchResults {
     rows: Vec<RowReport>,
     /// One message for each verdict that contradicts the history's expected verdict.
     wrong: Vec<String>,
@@ -370,7 +370,7 @@ struct Outcome {
     missing: Vec<String>,
 }
 
-impl Outcome {
+impl BenchResults {
     fn push(&mut self, report: RowReport) {
         let name = &report.name;
         self.wrong.extend(report.wrong.iter().map(|wrong| format!("{name}: {wrong}")));
@@ -386,7 +386,7 @@ impl Outcome {
     /// wrong verdicts.
     fn cell(&mut self, report: &RowReport, figure: &str) -> Option<Cell> {
         let found = report.value(figure).or_else(|| report.value("check, median seed"));
-        let known = report.found(Verdict::Valid) + report.found(Verdict::Invalid);
+        let known = report.found(RunVerdict::Valid) + report.found(RunVerdict::Invalid);
         let cell = found.map(|ms| Cell { ms, unknown: report.histories - known });
         self.wrong.extend(report.wrong.iter().map(|wrong| format!("WRONG: {}: {wrong}", report.name)));
         cell

@@ -71,7 +71,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, CliError> {
                 }
                 args.output
                     .print_summary(&output::details(&checked), &output::terminal_summary(&name, &checked))?;
-                let reason = checked.reason().filter(|_| checked.verdict() != report::Verdict::Valid);
+                let reason = checked.reason().filter(|_| checked.verdict() != report::RunVerdict::Valid);
                 let case = TestCase {
                     page: args.html.clone(),
                     ..TestCase::new(&name, checked.verdict(), &reason.unwrap_or_default())
@@ -91,7 +91,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, CliError> {
         let error = objects.iter().find_map(|file| file.get("error")).cloned();
         // The overall verdict is unknown if any file could not be checked.
         let verdict = if error.is_some() {
-            Some(report::Verdict::Unknown)
+            Some(report::RunVerdict::Unknown)
         } else {
             cases.iter().map(|case| case.verdict).max()
         };
@@ -154,7 +154,7 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
             let check = Check::new(level).starting_from(initial.of_transactions()?);
             let is_untimed = source.is_untimed();
             let mut checked = context.check_transactions(&check, source)?;
-            if is_untimed && checked.found.effective_verdict() == report::Verdict::Valid {
+            if is_untimed && checked.found.effective_verdict() == report::RunVerdict::Valid {
                 checked.found.unproven = guesses::missing_real_time(level);
             }
             Ok(Checked { level: Some(level), ..checked })

@@ -214,7 +214,7 @@ pub(crate) fn link_target(link: Link, run: &RealRun) -> String {
 #[cfg(test)]
 pub(crate) mod tests {
     use nemesis::{Effect, Fault, Time};
-    use report::Verdict;
+    use report::RunVerdict;
     use report::recheck::FailureRate;
 
     use super::*;
@@ -228,8 +228,8 @@ pub(crate) mod tests {
 
     /// Returns a run whose nodes have these roles. Each fault has a kind and a node, and takes effect.
     pub(crate) fn run(roles: &[&str], faults: &[(&str, u16)]) -> RealRun {
-        let mut run =
-            RunRecord::new(SavedEngine::Run, 0, Verdict::Invalid).with_details(runner::Observed::default());
+        let mut run = RunRecord::new(SavedEngine::Run, 0, RunVerdict::Invalid)
+            .with_details(runner::Observed::default());
         for (role, nodes) in roles.iter().zip((1..).map(NodeId)).into_group_map() {
             run.add_role(role, nodes);
         }

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use history::text::count;
-use model::{Figures, Limit, Limits, Unknown, Verdict};
+use model::{Figures, Limit, Limits, SearchVerdict, Unknown};
 use report::exit::{CliError, Exit};
 use report::flags::{LONGEST, did_you_mean, seconds};
 use report::formats::TestCase;
@@ -53,7 +53,7 @@ struct Searched {
 
 /// A verdict with its reason.
 struct SearchResult {
-    verdict: report::Verdict,
+    verdict: report::RunVerdict,
     /// The reason why a search without a violation is inconclusive.
     reason: Option<String>,
     /// Whether to skip the remaining profiles.
@@ -61,25 +61,29 @@ struct SearchResult {
 }
 
 impl SearchResult {
-    fn new<E, A, M>(verdict: &Verdict<E, A, M>, name: impl Fn(&M) -> &'static str) -> SearchResult {
+    fn new<E, A, M>(verdict: &SearchVerdict<E, A, M>, name: impl Fn(&M) -> &'static str) -> SearchResult {
         let unknown = |why: &str, is_last| SearchResult {
-            verdict: report::Verdict::Unknown,
+            verdict: report::RunVerdict::Unknown,
             reason: Some(why.to_owned()),
             is_last,
         };
         match verdict {
-            Verdict::Valid => SearchResult { verdict: report::Verdict::Valid, reason: None, is_last: false },
-            Verdict::Invalid { .. } => {
-                SearchResult { verdict: report::Verdict::Invalid, reason: None, is_last: true }
+            SearchVerdict::Valid => {
+                SearchResult { verdict: report::RunVerdict::Valid, reason: None, is_last: false }
             }
-            Verdict::Unknown(Unknown::Stopped(Limit::Time)) => unknown("the time limit was reached", true),
-            Verdict::Unknown(Unknown::Stopped(Limit::Interrupted)) => {
+            SearchVerdict::Invalid { .. } => {
+                SearchResult { verdict: report::RunVerdict::Invalid, reason: None, is_last: true }
+            }
+            SearchVerdict::Unknown(Unknown::Stopped(Limit::Time)) => {
+                unknown("the time limit was reached", true)
+            }
+            SearchVerdict::Unknown(Unknown::Stopped(Limit::Interrupted)) => {
                 unknown("the search was interrupted", true)
             }
-            Verdict::Unknown(Unknown::Stopped(Limit::States)) => {
+            SearchVerdict::Unknown(Unknown::Stopped(Limit::States)) => {
                 unknown("the state limit was reached", false)
             }
-            Verdict::Unknown(Unknown::Unreached(unreached)) => {
+            SearchVerdict::Unknown(Unknown::Unreached(unreached)) => {
                 let unreached: Vec<&str> = unreached.iter().map(name).collect();
                 unknown(&format!("it never reached these states: {}", unreached.join(", ")), false)
             }
@@ -198,7 +202,7 @@ impl Search<'_> {
         }
 
         let states = table::grouped(searched.iter().map(|row| row.figures.unique).sum());
-        if verdict == report::Verdict::Valid {
+        if verdict == report::RunVerdict::Valid {
             summary.section(verdict, format_args!("no violation in {states} states"));
             summary.field(
                 "tested",
@@ -254,9 +258,9 @@ impl Search<'_> {
     }
 
     /// Returns the worst verdict of the requested profiles. A skipped profile counts as unknown.
-    fn verdict(&self, searched: &[Searched]) -> report::Verdict {
+    fn verdict(&self, searched: &[Searched]) -> report::RunVerdict {
         let is_complete = searched.len() == self.core.profiles().len();
-        let at_best = if is_complete { report::Verdict::Valid } else { report::Verdict::Unknown };
+        let at_best = if is_complete { report::RunVerdict::Valid } else { report::RunVerdict::Unknown };
         searched.iter().map(|row| row.result.verdict).fold(at_best, Ord::max)
     }
 

@@ -243,11 +243,11 @@ fn network_options(args: &RunFlags, kind: Option<NetworkKind>) -> NetworkOptions
 fn disk_options(case: &Case, args: &RunFlags) -> DiskOptions {
     DiskOptions {
         kind: if args.disk == Some(DiskArg::Lossy) { Disk::Lossy } else { Disk::Real },
-        faulty: faulty_disk::Settings {
+        faulty: faulty_disk::DiskSettings {
             rules: args.crash_model.rules(),
             sync_delay: Duration::from_millis(args.sync_delay.unwrap_or(SYNC_DELAY_MS)),
             capacity: args.disk_size.unwrap_or(DISK_SIZE_MIB) << 20,
-            ..faulty_disk::Settings::default()
+            ..faulty_disk::DiskSettings::default()
         },
         always_mounts: args.disk == Some(DiskArg::Faulty),
         loses_startup_writes: args.lose_startup_writes,

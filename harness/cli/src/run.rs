@@ -20,7 +20,7 @@ use report::{Board, Output, render};
 use runner::{Password, Plan, RealRun};
 
 pub(crate) use self::executor::Executor;
-pub(crate) use self::finished::{Failure, Finished};
+pub(crate) use self::finished::{Finished, RunError};
 pub(crate) use self::full_disk::exit_after_error;
 use crate::args::{KeepArg, RunArgs};
 use crate::case::Case;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use history::text::count;
-use report::{Finding, RunDirectory, Synopsis, TerminalSummary, Verdict};
+use report::{Finding, RunDirectory, RunVerdict, Synopsis, TerminalSummary};
 use runner::results::{Counts, Untested, VirtualTime};
 use runner::{Observed, RealRun};
 
@@ -19,7 +19,7 @@ const MIN_OUTAGE: Duration = Duration::from_secs(1);
 
 pub(crate) fn summary(record: &RealRun) -> TerminalSummary {
     let mut summary = TerminalSummary::new(record.verdict);
-    if record.verdict == Verdict::Valid {
+    if record.verdict == RunVerdict::Valid {
         explain_valid(&record.details, &mut summary);
     } else {
         explain_problems(record, &mut summary);
@@ -35,7 +35,7 @@ pub(crate) fn summary(record: &RealRun) -> TerminalSummary {
     }
 
     // Show the full coverage only if there are no findings, which need the space.
-    if record.verdict != Verdict::Invalid && record.findings.is_empty() {
+    if record.verdict != RunVerdict::Invalid && record.findings.is_empty() {
         explain_coverage(record, &mut summary);
     } else if let Some((tested, rest)) = record.coverage.requests().tested() {
         summary.field("tested", format_args!("{tested} {rest}"));
@@ -49,7 +49,7 @@ pub(crate) fn summary(record: &RealRun) -> TerminalSummary {
 pub(crate) fn explain_problems(record: &RealRun, summary: &mut TerminalSummary) {
     let mut synopses = record.problems().map(Finding::synopsis);
     let main = synopses.next().unwrap_or_else(|| {
-        let is_invalid = record.verdict == Verdict::Invalid;
+        let is_invalid = record.verdict == RunVerdict::Invalid;
         let mut synopsis =
             Synopsis::new(if is_invalid { "a violation was found" } else { "the run has no verdict" });
         synopsis.add_sentence(record.reason.as_deref().unwrap_or_default());
@@ -70,11 +70,11 @@ pub(crate) fn explain_problems(record: &RealRun, summary: &mut TerminalSummary) 
 fn explain_valid(Observed { figures, writes, .. }: &Observed, summary: &mut TerminalSummary) {
     let Counts { ok, fail, info } = figures.ops;
     if figures.ops == Counts::default() {
-        summary.section(Verdict::Valid, "no violation was found");
+        summary.section(RunVerdict::Valid, "no violation was found");
     } else {
         let all = count(ok + fail + info, "operation");
         let counts = format!("{ok} succeeded, {fail} failed, {info} with an unknown outcome");
-        summary.section(Verdict::Valid, format_args!("no violation in {all}: {counts}"));
+        summary.section(RunVerdict::Valid, format_args!("no violation in {all}: {counts}"));
     }
     if let Some(lost @ 1..) = writes.lost() {
         let all = count(writes.acknowledged(), "acknowledged write");
@@ -86,7 +86,7 @@ fn explain_coverage(record: &RealRun, summary: &mut TerminalSummary) {
     let Observed { untested, coverage_notes, logs, writes, .. } = &record.details;
     summary.coverage(&record.coverage);
     // Warn about untested faults only in a valid run. An unknown run already explains why it is inconclusive.
-    if record.verdict == Verdict::Valid {
+    if record.verdict == RunVerdict::Valid {
         for Untested { fault, why } in untested {
             summary.field("warning", format_args!("{fault} was requested, but {why}"));
         }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools as _;
 use report::exit::CliError;
 use report::recheck::SavedFinding;
-use report::{Coverage, RunDirectory, RunRecord, SavedEngine, Verdict};
+use report::{Coverage, RunDirectory, RunRecord, RunVerdict, SavedEngine};
 use runner::Observed;
 
 use crate::conditions;
@@ -148,7 +148,7 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, CliError> {
     }
 
     let RunRecord { verdict, findings, engine, .. } = RunRecord::read(directory)?;
-    if verdict != Verdict::Invalid && findings.is_empty() {
+    if verdict != RunVerdict::Invalid && findings.is_empty() {
         return Ok(None);
     }
     if matches!(engine, Some(SavedEngine::Crash | SavedEngine::Maelstrom)) {

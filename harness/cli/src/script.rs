@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use raft::script::play;
 use report::exit::{CliError, Exit};
-use report::{TerminalSummary, Verdict, render};
+use report::{RunVerdict, TerminalSummary, render};
 
 /// Run a test script against the Raft core, and print the output of each command.
 ///
@@ -34,8 +34,8 @@ pub(crate) fn script(args: &ScriptArgs) -> Result<Exit, CliError> {
         history::read_text(&args.file).map_err(|error| CliError::usage(format_args!("{name}: {error}")))?;
     let played = play(&text).map_err(|error| CliError::usage(format_args!("{name}: {error}")))?;
     let verdict = match (&played.violation, &played.halted) {
-        (None, None) => Verdict::Valid,
-        _ => Verdict::Invalid,
+        (None, None) => RunVerdict::Valid,
+        _ => RunVerdict::Invalid,
     };
     let text = if args.brief { brief(&played.text) } else { played.text };
     render::text(&format!("{text}\n"))?;

@@ -21,7 +21,7 @@ use std::time::Instant;
 use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::series::{Inputs, Series};
-use report::{Output, Verdict, render, threads};
+use report::{Output, RunVerdict, render, threads};
 use serde_json::json;
 use sim::SweepResult;
 
@@ -101,7 +101,7 @@ fn sweep(
         render::json(&object)?;
     } else {
         let mut terminal = summary.terminal();
-        if verdict == Verdict::Valid
+        if verdict == RunVerdict::Valid
             && let Some(hint) = hint_for_missed_bugs(arguments)
         {
             terminal.field("hint", hint);

@@ -49,7 +49,7 @@ pub struct CrashArgs {
 
 /// The validated flags of a run, including its output options.
 #[derive(Clone)]
-pub(crate) struct Settings {
+pub(crate) struct CrashSettings {
     /// The flags as given, except that the seed has been moved to `seed`.
     pub(crate) case: CrashCase,
     pub(crate) seed: u64,
@@ -64,8 +64,8 @@ pub(crate) struct Settings {
     pub(crate) expected_work: Option<Work>,
 }
 
-impl Settings {
-    pub(crate) fn new(mut case: CrashCase, out: PathBuf, output: Output) -> Result<Settings, CliError> {
+impl CrashSettings {
+    pub(crate) fn new(mut case: CrashCase, out: PathBuf, output: Output) -> Result<CrashSettings, CliError> {
         if !case.check.contains(DATA) {
             return Err(CliError::usage(
                 "--check: the command must contain {data}, the directory with the files to check",
@@ -82,7 +82,7 @@ impl Settings {
         output.reports.check()?;
 
         let reduce_for = seconds("--reduce-for", case.reduce_for, LONGEST)?;
-        Ok(Settings {
+        Ok(CrashSettings {
             seed: case.seed.take().unwrap_or_else(|| u64::from(rand::random::<u32>())),
             reduce_for: (!case.no_shrink).then_some(reduce_for),
             rules: case.model.rules(),
@@ -95,8 +95,8 @@ impl Settings {
         })
     }
 
-    pub(crate) fn with_seed(&self, seed: u64) -> Settings {
-        Settings { seed, ..self.clone() }
+    pub(crate) fn with_seed(&self, seed: u64) -> CrashSettings {
+        CrashSettings { seed, ..self.clone() }
     }
 
     pub(crate) fn saved_case(&self) -> CrashCase {

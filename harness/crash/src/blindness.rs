@@ -6,7 +6,7 @@
 
 use report::exit::CliError;
 
-use crate::args::Settings;
+use crate::args::CrashSettings;
 use crate::check::{CheckResult, Checker};
 use crate::explore::Explorer;
 use crate::record::Recorded;
@@ -33,7 +33,7 @@ pub(crate) enum Blindness {
 pub(crate) fn find(
     recorded: &Recorded,
     explorer: &Explorer<'_>,
-    settings: &Settings,
+    settings: &CrashSettings,
 ) -> Result<Option<Blindness>, CliError> {
     let recording = &recorded.recording;
     let checker = explorer.checker;

@@ -13,7 +13,7 @@ use foldhash::quality::FixedState;
 use report::Crash;
 use report::exit::CliError;
 
-use crate::args::{DATA, OUTPUT, Settings};
+use crate::args::{CrashSettings, DATA, OUTPUT};
 use crate::commands::{Commands, Ending, cannot, end_of, last_lines};
 use crate::title;
 
@@ -54,7 +54,7 @@ pub(crate) struct CheckFailure {
 }
 
 pub(crate) struct Checker<'a> {
-    settings: &'a Settings,
+    settings: &'a CrashSettings,
     commands: &'a Commands,
     /// The program's complete output.
     output: &'a [u8],
@@ -65,7 +65,7 @@ pub(crate) struct Checker<'a> {
 }
 
 impl<'a> Checker<'a> {
-    pub(crate) fn new(settings: &'a Settings, commands: &'a Commands, output: &'a [u8]) -> Checker<'a> {
+    pub(crate) fn new(settings: &'a CrashSettings, commands: &'a Commands, output: &'a [u8]) -> Checker<'a> {
         let runs = AtomicUsize::new(0);
         let undecided = AtomicUsize::new(0);
         Checker {

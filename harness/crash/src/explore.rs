@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use faulty_disk::model::{LostData, Outcome};
+use faulty_disk::model::{CrashOutcome, LostData};
 use rayon::iter::{ParallelBridge as _, ParallelIterator as _};
 use report::Board;
 use report::exit::CliError;
@@ -78,7 +78,7 @@ struct Rank {
 pub(crate) struct Example {
     pub(crate) point: CrashPoint,
     pub(crate) picks: Vec<usize>,
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: CrashOutcome,
     pub(crate) check_failure: Arc<CheckFailure>,
 }
 

@@ -46,10 +46,10 @@ use report::Board;
 use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::render;
-use report::{RunDirectory, Verdict, stamp};
+use report::{RunDirectory, RunVerdict, stamp};
 
 pub use crate::args::CrashArgs;
-use crate::args::Settings;
+use crate::args::CrashSettings;
 pub use crate::case::CrashCase;
 use crate::check::{CheckResult, Checker};
 use crate::commands::Commands;
@@ -65,14 +65,14 @@ const MAX_KINDS: usize = 8;
 
 /// Runs `harness crash`.
 pub fn crash(args: CrashArgs) -> Result<Exit, CliError> {
-    let settings = Settings::new(args.case, args.out, args.output)?;
+    let settings = CrashSettings::new(args.case, args.out, args.output)?;
     report::threads::use_threads(settings.case.threads)?;
     faulty_disk::check_machine().map_err(CliError::internal)?;
 
     let began = Instant::now();
     let board = Board::new();
     let examined = examine(&settings, &settings.out, &board, Purpose::Search).and_then(|report| {
-        if report.record.verdict == Verdict::Invalid {
+        if report.record.verdict == RunVerdict::Invalid {
             variations::save_finding(&settings, &report, &board)?;
         }
         Ok(report)
@@ -99,7 +99,12 @@ pub fn crash(args: CrashArgs) -> Result<Exit, CliError> {
 }
 
 /// Records the program, checks its states, and writes the run directory under `out`.
-fn examine(settings: &Settings, out: &Path, board: &Board, purpose: Purpose<'_>) -> Result<Report, CliError> {
+fn examine(
+    settings: &CrashSettings,
+    out: &Path,
+    board: &Board,
+    purpose: Purpose<'_>,
+) -> Result<Report, CliError> {
     let started = SystemTime::now();
     let commands = Commands::start()?;
     board.phase("recording");
@@ -149,7 +154,7 @@ fn require_sound_check(recorded: &Recorded, checker: &Checker<'_>) -> Result<(),
 fn find_failures(
     recorded: &Recorded,
     explorer: &Explorer<'_>,
-    settings: &Settings,
+    settings: &CrashSettings,
     purpose: Purpose<'_>,
 ) -> Result<Findings, CliError> {
     let recording = &recorded.recording;
@@ -183,7 +188,7 @@ fn examine_failure(
     recorded: &Recorded,
     explorer: &Explorer<'_>,
     group: &Group,
-    settings: &Settings,
+    settings: &CrashSettings,
 ) -> Result<Finding, CliError> {
     let recording = &recorded.recording;
     let checker = explorer.checker;

@@ -17,7 +17,7 @@ use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
 use report::exit::CliError;
 
-use crate::args::{DATA, Settings};
+use crate::args::{CrashSettings, DATA};
 use crate::commands::{Commands, Ending, MAX_OUTPUT, cannot, last_lines, tail};
 use crate::recording::Recording;
 use crate::steps::{self, Reported};
@@ -120,7 +120,7 @@ fn lock(recorder: &Mutex<Recorder>) -> MutexGuard<'_, Recorder> {
     recorder.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorded, CliError> {
+pub(crate) fn record(settings: &CrashSettings, commands: &Commands) -> Result<Recorded, CliError> {
     match record_once(settings, commands, true)? {
         Some(recorded) => Ok(recorded),
         None => Ok(record_once(settings, commands, false)?
@@ -134,7 +134,7 @@ pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorde
 /// an error that the real call never returns. This function then returns `None`, and the caller must record
 /// again without `sees_writeback`.
 fn record_once(
-    settings: &Settings,
+    settings: &CrashSettings,
     commands: &Commands,
     sees_writeback: bool,
 ) -> Result<Option<Recorded>, CliError> {
@@ -144,12 +144,12 @@ fn record_once(
     fs::create_dir(&data).map_err(cannot("create the data directory"))?;
     set_up(settings, commands, &data)?;
 
-    let disk_settings = faulty_disk::Settings {
+    let disk_settings = faulty_disk::DiskSettings {
         rules: settings.rules,
         sync_delay: Duration::ZERO,
         writes_back: false,
         sees_writeback,
-        ..faulty_disk::Settings::default()
+        ..faulty_disk::DiskSettings::default()
     };
     let disk = Disk::open(&data, &socket, disk_settings).map_err(cannot("load the data directory"))?;
 
@@ -215,7 +215,7 @@ fn record_once(
     Ok(Some(Recorded { recording, output, errors, cut, was_outlived, flaw }))
 }
 
-fn set_up(settings: &Settings, commands: &Commands, data: &Path) -> Result<(), CliError> {
+fn set_up(settings: &CrashSettings, commands: &Commands, data: &Path) -> Result<(), CliError> {
     let Some(setup) = &settings.case.setup else { return Ok(()) };
     let log = commands.path("setup.log");
     match commands.shell(&setup.replace(DATA, &data.to_string_lossy()), &log, settings.time_limit)? {
@@ -227,7 +227,7 @@ fn set_up(settings: &Settings, commands: &Commands, data: &Path) -> Result<(), C
 }
 
 /// Returns the launch settings that make the program see the disk in place of the data directory.
-fn on_disk(settings: &Settings, disk: &Disk, data: &Path) -> Launch {
+fn on_disk(settings: &CrashSettings, disk: &Disk, data: &Path) -> Launch {
     let mut words = settings.case.program.iter().map(|word| with_data_directory(word, data));
     let program = words.next().expect("the parser requires a program");
     let mut arguments = disk.helper_arguments(Path::new(&program), &program);

@@ -6,10 +6,10 @@ use std::path::Path;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 use report::exit::CliError;
 use report::recheck::{SavedCommand, SavedFinding, Variations};
-use report::{Board, Coverage, Outcome, Output, RunDirectory, SavedEngine};
+use report::{Board, Coverage, Output, RunDirectory, RunOutcome, SavedEngine};
 use serde::{Deserialize, Serialize};
 
-use crate::args::Settings;
+use crate::args::CrashSettings;
 use crate::case::CrashCase;
 use crate::examine;
 use crate::explore::Purpose;
@@ -30,7 +30,7 @@ struct Setup {
 }
 
 struct Recordings {
-    settings: Settings,
+    settings: CrashSettings,
     /// Runs the checks.
     pool: ThreadPool,
 }
@@ -38,7 +38,7 @@ struct Recordings {
 impl CrashCase {
     /// Returns the variations of a saved finding. Their repeat commands use the output directory `out`.
     pub fn variations(self, out: &Path, saved: &SavedFinding) -> Result<Box<dyn Variations>, CliError> {
-        let mut settings = Settings::new(self, out.to_owned(), Output::default())?;
+        let mut settings = CrashSettings::new(self, out.to_owned(), Output::default())?;
         faulty_disk::check_machine().map_err(CliError::internal)?;
         if let Some(Setup { seed, work }) = saved.setup()? {
             settings.seed = seed;
@@ -50,8 +50,8 @@ impl CrashCase {
 
 /// Writes `finding.json` for a failed run. Its failure rate is measured unless the user has turned off
 /// reducing.
-pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) -> Result<(), CliError> {
-    let settings = Settings { expected_work: report.work.clone(), ..settings.clone() };
+pub(crate) fn save_finding(settings: &CrashSettings, report: &Report, board: &Board) -> Result<(), CliError> {
+    let settings = CrashSettings { expected_work: report.work.clone(), ..settings.clone() };
     let mut saved = unmeasured_finding(&settings)?;
     let directory = RunDirectory::open(report.directory())?.in_use();
     saved.write(&directory)?;
@@ -70,7 +70,7 @@ pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) 
     }
 }
 
-fn unmeasured_finding(settings: &Settings) -> Result<SavedFinding, CliError> {
+fn unmeasured_finding(settings: &CrashSettings) -> Result<SavedFinding, CliError> {
     let mut saved = SavedFinding::new(SavedEngine::Crash, SIGNATURE, &Coverage::default());
     saved.command = Some(SavedCommand::new(&settings.words()));
     saved.set_setup(&Setup { seed: settings.seed, work: settings.expected_work.clone() })?;
@@ -78,9 +78,9 @@ fn unmeasured_finding(settings: &Settings) -> Result<SavedFinding, CliError> {
 }
 
 impl Recordings {
-    fn new(settings: Settings, threads: usize) -> Result<Recordings, CliError> {
+    fn new(settings: CrashSettings, threads: usize) -> Result<Recordings, CliError> {
         let pool = ThreadPoolBuilder::new().num_threads(threads).build().map_err(CliError::internal)?;
-        Ok(Recordings { settings: Settings { reduce_for: None, ..settings }, pool })
+        Ok(Recordings { settings: CrashSettings { reduce_for: None, ..settings }, pool })
     }
 }
 
@@ -90,14 +90,14 @@ impl Variations for Recordings {
         number: u64,
         out: &Path,
         _: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError> {
+    ) -> Result<Option<RunOutcome>, CliError> {
         let seed = self.settings.seed.wrapping_add(number);
         let settings = self.settings.with_seed(seed);
         let report = self.pool.install(|| examine(&settings, out, &Board::hidden(), Purpose::Recheck))?;
         Ok((!report::signals::is_interrupted()).then(|| report.outcome()))
     }
 
-    fn save(&self, number: u64, _: &Path, outcome: &mut Outcome) -> Result<(), CliError> {
+    fn save(&self, number: u64, _: &Path, outcome: &mut RunOutcome) -> Result<(), CliError> {
         let seed = self.settings.seed.wrapping_add(number);
         let Some(directory) = &outcome.directory else { return Ok(()) };
         unmeasured_finding(&self.settings.with_seed(seed))?.write(&RunDirectory::open(directory)?)

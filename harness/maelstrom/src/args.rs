@@ -16,7 +16,9 @@ use transactions::Level;
 
 use crate::case::{NodeCase, lossy_path};
 use crate::course::ExampleArgs;
-use crate::driver::{Choice, Distribution, FaultKind, MILLISECOND, SECOND, Settings, Topology, Workload};
+use crate::driver::{
+    Choice, Distribution, DriverSettings, FaultKind, MILLISECOND, SECOND, Topology, Workload,
+};
 use crate::program::Program;
 use crate::seeds::SeedArgs;
 use crate::serve::ServeArgs;
@@ -258,8 +260,8 @@ impl TestArgs {
         })
     }
 
-    pub(crate) fn settings(&self) -> Result<Settings, CliError> {
-        let mut settings = Settings::new(self.workload, self.node_count.unwrap_or_default());
+    pub(crate) fn settings(&self) -> Result<DriverSettings, CliError> {
+        let mut settings = DriverSettings::new(self.workload, self.node_count.unwrap_or_default());
         if self.node_count.is_none() {
             let in_file = self.nodes_file.as_deref().map(names_in).transpose()?.unwrap_or_default();
             settings.nodes = nodes(&[in_file, self.nodes.clone()].concat())?;

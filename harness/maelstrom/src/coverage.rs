@@ -4,7 +4,8 @@ use itertools::Itertools as _;
 use report::{Coverage, Fact};
 
 use crate::driver::{
-    Fate, Fault, FaultKind, PlannedFault, Record, Results, Script, Settings, Verdict, Workload, is_write,
+    DriverSettings, DriverVerdict, Fate, Fault, FaultKind, PlannedFault, Record, Results, Script, Workload,
+    is_write,
 };
 use crate::test::Test;
 
@@ -14,7 +15,7 @@ const BETWEEN_NODES: [FaultKind; 5] =
 
 /// Computes the coverage of a run. `planned` is the run's original script, which is needed because `record`
 /// doesn't distinguish `isolate` from `partition`.
-pub(crate) fn coverage(settings: &Settings, planned: &Script, record: &Record) -> Coverage {
+pub(crate) fn coverage(settings: &DriverSettings, planned: &Script, record: &Record) -> Coverage {
     let mut coverage = Coverage::default();
     let between_nodes = BETWEEN_NODES.into_iter().filter(|_| settings.nodes.len() > 1);
     for kind in between_nodes.chain([FaultKind::Pause, FaultKind::Kill]) {
@@ -71,14 +72,14 @@ pub(crate) fn require_faults(test: &Test, planned: &Script, record: &Record, res
         &test.named_faults[..]
     };
     let idle = required.iter().filter(is_possible).filter(is_idle).join(", ");
-    if !idle.is_empty() && results.verdict == Verdict::Valid {
+    if !idle.is_empty() && results.verdict == DriverVerdict::Valid {
         let why = format!("these faults had no effect: {idle}; raise --time-limit, or run several --seeds");
-        results.verdict = Verdict::Unknown(why);
+        results.verdict = DriverVerdict::Unknown(why);
     }
 }
 
 /// True if a node sent a message to another node.
-pub(crate) fn has_peer_messages(settings: &Settings, record: &Record) -> bool {
+pub(crate) fn has_peer_messages(settings: &DriverSettings, record: &Record) -> bool {
     let nodes: Vec<String> = settings.nodes.iter().map(ToString::to_string).collect();
     let is_node = |name: &str| nodes.iter().any(|node| node == name);
     record

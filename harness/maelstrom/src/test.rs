@@ -10,14 +10,14 @@ use clap::Args;
 use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::run_log::{self, RunKind};
-use report::{Output, RunDirectory, Verdict, render, signals, stamp};
+use report::{Output, RunDirectory, RunVerdict, render, signals, stamp};
 use serde::{Deserialize, Serialize};
 
 use crate::case::NodeCase;
 use crate::challenges::Targets;
 use crate::course::{RequiredProgress, Rule};
 use crate::coverage;
-use crate::driver::{Choice, FaultKind, MILLISECOND, Record, Script, Settings};
+use crate::driver::{Choice, DriverSettings, FaultKind, MILLISECOND, Record, Script};
 use crate::live::Live;
 use crate::output::{self, Report};
 use crate::pipes::Pipes;
@@ -28,7 +28,7 @@ use crate::seeds::{self, CaseFile, Seeds};
 /// A test, as the command line describes it.
 #[derive(Clone, Debug)]
 pub(crate) struct Test {
-    pub(crate) settings: Settings,
+    pub(crate) settings: DriverSettings,
     pub(crate) program: Program,
     /// The output directory, which contains all run directories.
     pub(crate) out: PathBuf,
@@ -125,7 +125,7 @@ impl Test {
     /// Describes the settings that were generated for a case. Returns `None` if the settings don't vary by
     /// seed.
     pub(crate) fn drawn_settings(&self, Case { settings, .. }: &Case) -> Option<String> {
-        let Settings { nodes, concurrency, rate, latency, distribution, init_delay, .. } = settings;
+        let DriverSettings { nodes, concurrency, rate, latency, distribution, init_delay, .. } = settings;
         let late_init = if *init_delay > 0 { ", and one node gets its `init` late" } else { "" };
         self.draws_settings().then(|| {
             format!(
@@ -206,12 +206,12 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, CliEr
         if test.majority.is_some_and(|duty| !duty.suspects(&record).is_empty()) {
             let why =
                 "a majority did nothing during a partition; only a run in virtual time tells slow from stuck";
-            results.verdict = results.verdict.and(crate::driver::Verdict::Unknown(why.to_owned()));
+            results.verdict = results.verdict.and(crate::driver::DriverVerdict::Unknown(why.to_owned()));
         }
         coverage::require_faults(&test, &planned, &record, &mut results);
         let case = Case::replaying(&case.settings, &record);
         results.remarks.extend(of_seed.drawn_settings(&case));
-        if matches!(results.verdict, crate::driver::Verdict::Invalid(_)) && !case.ops().is_empty() {
+        if matches!(results.verdict, crate::driver::DriverVerdict::Invalid(_)) && !case.ops().is_empty() {
             let path = CaseFile::of(&of_seed, &case).write(&directory)?;
             results.remarks.push(format!(
                 "to reduce this run, add `--replay {path} --shrink`; that is much faster without --real-time"
@@ -231,7 +231,7 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, CliEr
                 &report.summary(report.record.verdict, None),
             )?;
         }
-        if report.record.verdict != Verdict::Valid {
+        if report.record.verdict != RunVerdict::Valid {
             break;
         }
     }

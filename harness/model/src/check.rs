@@ -10,8 +10,8 @@ use stateright::Model;
 
 use crate::raft_model::milestone::Milestone;
 use crate::raft_model::profile::Profile;
-use crate::raft_model::{Failure, Move, RaftModel};
-use crate::search::{Figures, Limit, Limits, Outcome, search};
+use crate::raft_model::{Move, RaftModel, RaftViolation};
+use crate::search::{Figures, Limit, Limits, SearchOutcome, search};
 
 /// A protocol model that [`check_model`] can check.
 pub trait Checked: Model<State: Clone + Hash + Send + Sync, Action: Clone> + Sync {
@@ -28,10 +28,10 @@ pub trait Checked: Model<State: Clone + Hash + Send + Sync, Action: Clone> + Syn
 }
 
 impl Checked for RaftModel {
-    type Failure = Failure;
+    type Failure = RaftViolation;
     type Milestone = Milestone;
 
-    fn failure(&self, state: &Self::State) -> Option<Arc<Failure>> {
+    fn failure(&self, state: &Self::State) -> Option<Arc<RaftViolation>> {
         RaftModel::failure(self, state)
     }
 
@@ -40,12 +40,13 @@ impl Checked for RaftModel {
     }
 }
 
-/// The [`Verdict`] type for model `M`.
-pub type VerdictOn<M> = Verdict<<M as Checked>::Failure, <M as Model>::Action, <M as Checked>::Milestone>;
+/// The [`SearchVerdict`] type for model `M`.
+pub type VerdictOn<M> =
+    SearchVerdict<<M as Checked>::Failure, <M as Model>::Action, <M as Checked>::Milestone>;
 
 /// The result of a search.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Verdict<E = Failure, A = Move, M = Milestone> {
+pub enum SearchVerdict<E = RaftViolation, A = Move, M = Milestone> {
     /// No state within the bounds violates a property, and all of the profile's milestones were reached.
     Valid,
     /// A property is violated.
@@ -74,7 +75,7 @@ pub struct Report {
     /// The profile that bounded the search.
     pub profile: Profile,
     /// The result.
-    pub verdict: Verdict,
+    pub verdict: SearchVerdict,
     /// How many states were visited.
     pub figures: Figures,
     /// The duration of the search.
@@ -96,7 +97,7 @@ pub fn check(
     let report = search_once(RaftModel::new(profile, bugs), limits, progress);
     // The first search drops stale messages to save states. A violation that it finds is always real.
     // Otherwise, if a dropped message could have mattered, search again with all messages.
-    if matches!(report.verdict, Verdict::Invalid { .. }) || report.model.stale_removal_is_sound() {
+    if matches!(report.verdict, SearchVerdict::Invalid { .. }) || report.model.stale_removal_is_sound() {
         return report;
     }
     let first = report.took;
@@ -127,11 +128,11 @@ pub fn check_model<M: Checked>(
     let started = Instant::now();
     let (outcome, figures) = search(model, limits, progress);
     let verdict = match outcome {
-        Outcome::Broken(path) => Verdict::Invalid { failure: failure_of(model, &path), path },
-        Outcome::Stopped(limit) => Verdict::Unknown(Unknown::Stopped(limit)),
-        Outcome::Exhausted => match model.unreached() {
-            unreached if unreached.is_empty() => Verdict::Valid,
-            unreached => Verdict::Unknown(Unknown::Unreached(unreached)),
+        SearchOutcome::Broken(path) => SearchVerdict::Invalid { failure: failure_of(model, &path), path },
+        SearchOutcome::Stopped(limit) => SearchVerdict::Unknown(Unknown::Stopped(limit)),
+        SearchOutcome::Exhausted => match model.unreached() {
+            unreached if unreached.is_empty() => SearchVerdict::Valid,
+            unreached => SearchVerdict::Unknown(Unknown::Unreached(unreached)),
         },
     };
     (verdict, figures, started.elapsed())

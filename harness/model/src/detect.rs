@@ -5,15 +5,15 @@
 //! Every bug gets the same search, with no hint about where to look. A bug counts as detected when it
 //! violates an invariant, fences a node, breaks linearizability or leaves the cluster stuck. A failed
 //! assertion in the core also ends the search, but doesn't show harm to a client. Callers that count
-//! detections must treat that case ([`Failure::Asserted`]) separately.
+//! detections must treat that case ([`RaftViolation::Asserted`]) separately.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft::{Bug, Bugs};
 
-use crate::check::{Verdict, check};
-use crate::raft_model::Failure;
+use crate::check::{SearchVerdict, check};
+use crate::raft_model::RaftViolation;
 use crate::raft_model::profile::Profile;
 use crate::search::Limits;
 
@@ -48,7 +48,7 @@ pub struct Found {
     /// The number of steps in the counterexample.
     pub steps: usize,
     /// The violation in the counterexample's final state.
-    pub end: Failure,
+    pub end: RaftViolation,
 }
 
 /// The state limit per profile, for each round of the search.
@@ -65,7 +65,7 @@ pub fn detect(bug: Bug, profiles: &[Profile], limits: Limits<'_>) -> Row {
             let report = check(*profile, Bugs::of([bug]), Limits { states, ..limits }, &|_| {});
             row.states += report.figures.unique;
             row.took += report.took;
-            if let Verdict::Invalid { failure: end, path } = report.verdict {
+            if let SearchVerdict::Invalid { failure: end, path } = report.verdict {
                 row.found = Some(Found { profile: profile.name, steps: path.len(), end });
                 return row;
             }

@@ -29,11 +29,11 @@ mod panics;
 mod raft_model;
 mod search;
 
-pub use check::{Checked, Report, Unknown, Verdict, VerdictOn, check, check_model};
+pub use check::{Checked, Report, SearchVerdict, Unknown, VerdictOn, check, check_model};
 pub use detect::{Found, Row, detect, shows, within};
 pub use raft_model::counterexample::Step;
 pub use raft_model::explore::Explorer;
 pub use raft_model::milestone::Milestone;
 pub use raft_model::profile::{Bounds, Budget, CI, Clocks, DEEP, Profile};
-pub use raft_model::{Failure, MessageId, Move, RaftModel, State};
-pub use search::{Figures, Limit, Limits, Outcome, search};
+pub use raft_model::{MessageId, Move, RaftModel, RaftViolation, State};
+pub use search::{Figures, Limit, Limits, SearchOutcome, search};

@@ -65,7 +65,7 @@ pub struct Figures {
 
 /// Why a search ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Outcome<A> {
+pub enum SearchOutcome<A> {
     /// All states were visited.
     Exhausted,
     /// A property is violated after these steps, which form a shortest counterexample.
@@ -192,7 +192,7 @@ pub fn search<M>(
     model: &M,
     limits: Limits<'_>,
     progress: &(dyn Fn(Figures) + Sync),
-) -> (Outcome<M::Action>, Figures)
+) -> (SearchOutcome<M::Action>, Figures)
 where
     M: Model + Sync,
     M::State: Clone + Hash + Send + Sync,
@@ -227,7 +227,7 @@ where
         }
     }
 
-    fn run(&self, progress: &(dyn Fn(Figures) + Sync)) -> Outcome<M::Action> {
+    fn run(&self, progress: &(dyn Fn(Figures) + Sync)) -> SearchOutcome<M::Action> {
         let mut frontier = Vec::new();
         let mut broken = Vec::new();
         for state in self.model.init_states() {
@@ -253,12 +253,12 @@ where
             // Report the limit only if no violation was found. A violation counts even if the level was cut
             // short.
             if let (Some(limit), true) = (enough, broken.is_empty()) {
-                return Outcome::Stopped(limit);
+                return SearchOutcome::Stopped(limit);
             }
         }
         match broken.into_iter().min() {
-            Some(state) => Outcome::Broken(self.path(state)),
-            None => Outcome::Exhausted,
+            Some(state) => SearchOutcome::Broken(self.path(state)),
+            None => SearchOutcome::Exhausted,
         }
     }
 

@@ -12,7 +12,7 @@ use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use crate::{DirectoryError, RecordError, Verdict, render};
+use crate::{DirectoryError, RecordError, RunVerdict, render};
 
 /// The exit code if the harness or the machine failed.
 pub const INTERNAL: u8 = 255;
@@ -47,12 +47,12 @@ impl Exit {
     }
 }
 
-impl From<Verdict> for Exit {
-    fn from(verdict: Verdict) -> Exit {
+impl From<RunVerdict> for Exit {
+    fn from(verdict: RunVerdict) -> Exit {
         match verdict {
-            Verdict::Valid => Exit::Valid,
-            Verdict::Invalid => Exit::Invalid,
-            Verdict::Unknown => Exit::Unknown,
+            RunVerdict::Valid => Exit::Valid,
+            RunVerdict::Invalid => Exit::Invalid,
+            RunVerdict::Unknown => Exit::Unknown,
         }
     }
 }

@@ -4,7 +4,7 @@
 //! and `harness crash`. This crate doesn't depend on any of them.
 //!
 //! - A [`RunRecord`] describes a run, and a [`RunDirectory`] holds its files. The [`Rule`] turns the outcomes
-//!   of many runs into a [`Verdict`].
+//!   of many runs into a [`RunVerdict`].
 //! - [`flags`] defines the flags that all engines share.
 //! - [`series`] runs an engine on many seeds and summarizes the results. The seeds can be split across
 //!   processes or machines.
@@ -42,13 +42,13 @@ pub use crate::output::summary::TerminalSummary;
 pub use crate::output::{Output, formats, overwrite, page, render};
 pub use crate::results::coverage::{Coverage, Fact};
 pub use crate::results::crash::Crash;
-pub use crate::results::finding::{Finding, Kind, Known, Naming, Outcome, Severity, Source};
+pub use crate::results::finding::{Finding, Kind, Known, Naming, RunOutcome, Severity, Source};
 pub use crate::results::record::{
     Commands, InjectedFault, InterceptedRequest, RecordError, RecordedNode, RunRecord, SavedEngine, Targets,
 };
 pub use crate::results::requests::{RequestTable, RequestTotals};
 pub use crate::results::rule::{Doubt, ENOUGH_RUNS_FOR_NAMED_KINDS, Rule};
 pub use crate::results::totals::{Example, Group, Inconclusive, Tally, Totals};
-pub use crate::results::verdict::Verdict;
+pub use crate::results::verdict::RunVerdict;
 pub use crate::run_directory::{DirectoryError, RunDirectory, stamp};
 pub use crate::scratch::Scratch;

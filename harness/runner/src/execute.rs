@@ -39,7 +39,7 @@ use crate::cluster::plan::Plan;
 use crate::cluster::start::log;
 use crate::directory::{PrivacyGuard, RealRunDirectory, protect_files};
 use crate::error::Error;
-use crate::execution::outcome::Outcome;
+use crate::execution::outcome::ExecutionOutcome;
 use crate::execution::phases::Run;
 use crate::execution::progress::Progress;
 use crate::execution::resources::reserve;
@@ -174,10 +174,10 @@ fn begin_in_machine(plan: &Plan) -> Result<RealRunDirectory, Error> {
 /// Copies the temporary directory of a virtual-time run to a permanent run directory. Call this only after
 /// the deterministic part of the run.
 fn leave_machine(
-    outcome: Result<Outcome, Error>,
+    outcome: Result<ExecutionOutcome, Error>,
     directory: &RealRunDirectory,
     create_directory: impl FnOnce(SystemTime) -> Result<RealRunDirectory, Error>,
-) -> Result<(Outcome, RealRunDirectory), Error> {
+) -> Result<(ExecutionOutcome, RealRunDirectory), Error> {
     let inspection: Inspection = Request::Inspect.send().map_err(machine_failed)?;
     let gaps = inspection.note_on_gaps().map_or_default(|note| format!("; {note}"));
     let Inspection { started, obstacle, suspected_hang, .. } = inspection;

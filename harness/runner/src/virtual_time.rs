@@ -228,8 +228,8 @@ impl Machine {
         Ok(Value::Null)
     }
 
-    fn disk_settings(&self) -> faulty_disk::Settings {
-        let mut settings = faulty_disk::Settings::default();
+    fn disk_settings(&self) -> faulty_disk::DiskSettings {
+        let mut settings = faulty_disk::DiskSettings::default();
         settings.rules.sector = if self.has_small_sectors { Sector::Small } else { Sector::Page };
         settings.rules.names = if self.has_posix_names { NameModel::Posix } else { NameModel::Journal };
         settings.capacity = self.disk_capacity;

@@ -37,7 +37,7 @@ use nemesis::Kind;
 use raft::{Bug, Bugs};
 use workload::registry;
 
-use crate::checks::outcome::{OutcomeKind, RunOutcome};
+use crate::checks::outcome::{OutcomeKind, SimOutcome};
 use crate::run::RunResult;
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
@@ -201,7 +201,7 @@ pub fn search(
     // Use one thread, because `harness suite` already searches for several bugs in parallel.
     let seeds = if budget.is_zero() { 0..0 } else { 0..u64::MAX };
     let _ = run_seeds(seeds, 1, &run, &mut |seed, RunResult { outcome, lasted, .. }| {
-        if outcome == RunOutcome::Stopped {
+        if outcome == SimOutcome::Stopped {
             result.stopped = true;
             return ControlFlow::Break(());
         }
@@ -238,7 +238,7 @@ pub fn false_alarm(control: &SweepResult, plans: &[Plan]) -> Option<Found> {
     Some(found(*seed, plan_of(plans, *seed), &result.outcome))
 }
 
-fn found(seed: u64, plan: &Plan, outcome: &RunOutcome) -> Found {
+fn found(seed: u64, plan: &Plan, outcome: &SimOutcome) -> Found {
     Found { seed, plan: plan.clone(), kind: outcome.kind(), sentence: outcome.to_string() }
 }
 

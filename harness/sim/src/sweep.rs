@@ -10,7 +10,7 @@ use std::time::Duration;
 use engine::run_seeds;
 
 use crate::checks::coverage::CoverageTable;
-use crate::checks::outcome::{OutcomeKind, RunOutcome};
+use crate::checks::outcome::{OutcomeKind, SimOutcome};
 use crate::clients::Counts;
 use crate::run::RunResult;
 use crate::run::plan::Plan;
@@ -94,7 +94,7 @@ impl SweepResult {
     /// Adds a run's result, which must be the next in seed order. Returns `Break` if the run failed or was
     /// stopped.
     pub fn add(&mut self, seed: u64, result: RunResult) -> ControlFlow<()> {
-        if result.outcome == RunOutcome::Stopped {
+        if result.outcome == SimOutcome::Stopped {
             self.stopped = true;
             return ControlFlow::Break(());
         }
@@ -111,7 +111,7 @@ impl SweepResult {
         }
         self.digest = (self.digest ^ result.digest).rotate_left(7).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         match &result.outcome {
-            RunOutcome::Unknown(why) => {
+            SimOutcome::Unknown(why) => {
                 self.without_verdict += 1;
                 self.add_no_verdict(seed, why);
             }

@@ -24,7 +24,7 @@ use crate::clients::key_value::served;
 use crate::clients::key_value::{self, StoreOps};
 use crate::cluster::disk::SimDisk;
 use crate::cluster::second_core::SecondCore;
-use crate::run::settings::Settings;
+use crate::run::settings::SimSettings;
 
 /// A state machine that the simulated nodes replicate.
 pub(crate) trait Machine:
@@ -42,12 +42,12 @@ pub(crate) trait Machine:
 
     /// Returns the names of the system-specific scenarios that the coverage report counts with these
     /// settings.
-    fn situations(_: &Settings) -> &'static [&'static str] {
+    fn situations(_: &SimSettings) -> &'static [&'static str] {
         &[]
     }
 
     /// The initial state, with these bugs switched on.
-    fn initial(settings: &Settings, bugs: Bugs) -> Self;
+    fn initial(settings: &SimSettings, bugs: Bugs) -> Self;
 
     /// Returns a hash of the state machine and the client sessions, for comparing nodes.
     fn state(&self, sessions: &Sessions<Self::Reply>) -> u64;
@@ -99,7 +99,7 @@ pub(crate) enum Removal<Q> {
 /// the process exits, except for what it stores on a second disk. The default methods do nothing.
 pub(crate) trait Background<M: Machine>: Sized {
     /// Creates the state when a process starts.
-    fn begin(second_disk: SimDisk, node: raft::NodeId, boot: u32, settings: &Settings) -> Self;
+    fn begin(second_disk: SimDisk, node: raft::NodeId, boot: u32, settings: &SimSettings) -> Self;
 
     /// Does one step of work, and returns the calls to submit to the replica.
     fn work(&mut self, _replica: &Replica<M, SimDisk>, _disk: &SimDisk, _now: Now) -> Vec<Call<M::Query>> {
@@ -132,7 +132,7 @@ pub(crate) trait Background<M: Machine>: Sized {
 
 /// The implementation for servers without background work.
 impl<M: Machine> Background<M> for () {
-    fn begin(_: SimDisk, _: raft::NodeId, _: u32, _: &Settings) {}
+    fn begin(_: SimDisk, _: raft::NodeId, _: u32, _: &SimSettings) {}
 }
 
 /// Access to the server process that replied to a call, for the work that a real server does outside its
@@ -181,7 +181,7 @@ pub(crate) trait Simulated: Workload + Clone {
         key: Option<&Key>,
         open: Self::Open,
         changes: bool,
-        outcome: replica::Outcome<ReplyOf<Self>>,
+        outcome: replica::CallOutcome<ReplyOf<Self>>,
         responder: Option<Responder<'_, Self::Machine>>,
     ) -> Result<Next<Self>, InvalidResponse>;
 }
@@ -250,7 +250,7 @@ impl Machine for kv::Store {
     type Background = key_value::server::Server;
     type Second = ();
 
-    fn initial(_: &Settings, bugs: Bugs) -> kv::Store {
+    fn initial(_: &SimSettings, bugs: Bugs) -> kv::Store {
         kv::Store::new().with_bugs(bugs)
     }
 
@@ -298,7 +298,7 @@ impl<W: StoreOps> Simulated for StoreWorkload<W> {
         key: Option<&Key>,
         open: W::Open,
         changes: bool,
-        outcome: replica::Outcome<kv::Reply>,
+        outcome: replica::CallOutcome<kv::Reply>,
         _: Option<Responder<'_, kv::Store>>,
     ) -> Result<Next<Self>, InvalidResponse> {
         key_value::answered(&self.0, op, key, open, changes, outcome).map(served::next)

@@ -11,7 +11,7 @@ use rand::Rng;
 
 use crate::bit_flip::Flip;
 use crate::cause::{Cause, Tracer};
-use crate::model::{FileSystem, Image, Op, Outcome, Pattern, Rules};
+use crate::model::{CrashOutcome, FileSystem, Image, Op, Pattern, Rules};
 use crate::mount::{WITH_RANGES, WITHOUT_RANGES};
 use crate::server::Server;
 use crate::state::{Faults, Shared};
@@ -19,7 +19,7 @@ use crate::trap::{Call, Trap};
 
 /// How a disk behaves without a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Settings {
+pub struct DiskSettings {
     /// The rules that determine which unsynced changes a power failure can lose.
     pub rules: Rules,
     /// The latency of each sync. Without it, a power failure would hardly ever find unsynced data.
@@ -33,9 +33,9 @@ pub struct Settings {
     pub sees_writeback: bool,
 }
 
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
+impl Default for DiskSettings {
+    fn default() -> DiskSettings {
+        DiskSettings {
             rules: Rules::default(),
             sync_delay: Duration::from_millis(1),
             capacity: 2 << 30,
@@ -88,7 +88,7 @@ pub struct Guard {
 impl Disk {
     /// Creates a disk from a copy of the files in `directory`. Programs connect through a new Unix socket at
     /// `socket`, which must be outside that directory.
-    pub fn open(directory: &Path, socket: &Path, settings: Settings) -> io::Result<Disk> {
+    pub fn open(directory: &Path, socket: &Path, settings: DiskSettings) -> io::Result<Disk> {
         let directory = directory.canonicalize()?;
         let shared = Arc::new(Shared::new(&Image::load(&directory, settings.capacity)?, settings));
         let server = Server::start(Arc::clone(&shared), socket)?;
@@ -127,7 +127,7 @@ impl Disk {
         self.shared.lock().failure.clone()
     }
 
-    /// Whether a call has failed because the files had reached [the capacity](Settings::capacity).
+    /// Whether a call has failed because the files had reached [the capacity](DiskSettings::capacity).
     pub fn has_overflowed(&self) -> bool {
         self.shared.lock().has_overflowed
     }
@@ -234,7 +234,7 @@ impl Disk {
 
     /// Simulates a power failure, which loses unsynced data according to `pattern`. The programs that use the
     /// disk must have exited first, because the kernel writes back their mapped pages on exit.
-    pub fn cut_power(&self, pattern: Pattern, rng: &mut impl Rng) -> Outcome {
+    pub fn cut_power(&self, pattern: Pattern, rng: &mut impl Rng) -> CrashOutcome {
         let mut state = self.shared.lock();
         state.disconnect();
         let crash = state.files.crash();

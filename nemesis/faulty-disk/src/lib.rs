@@ -43,7 +43,7 @@ use std::io;
 
 pub use bit_flip::Flip;
 pub use cause::Cause;
-pub use disk::{Counts, Disk, Guard, Settings};
+pub use disk::{Counts, Disk, DiskSettings, Guard};
 pub use mirror::Mirror;
 pub use mount::{HELPER, check_machine, helper};
 pub use trap::{Call, Trap};

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use nix::errno::Errno;
 
 use crate::bit_flip::Flip;
-use crate::disk::{Counts, Settings};
+use crate::disk::{Counts, DiskSettings};
 use crate::model::content::Content;
 use crate::model::{FileSystem, Image, Inode, Op};
 use crate::startup::Startup;
@@ -52,7 +52,7 @@ struct OpenFile {
 
 pub(crate) struct State {
     pub(crate) files: FileSystem,
-    pub(crate) settings: Settings,
+    pub(crate) settings: DiskSettings,
     pub(crate) faults: Faults,
     pub(crate) counts: Counts,
     pub(crate) traps: Traps,
@@ -116,7 +116,7 @@ struct Waiting {
 }
 
 impl Shared {
-    pub(crate) fn new(image: &Image, settings: Settings) -> Shared {
+    pub(crate) fn new(image: &Image, settings: DiskSettings) -> Shared {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let state = State {
             files: FileSystem::new(settings.rules, image),

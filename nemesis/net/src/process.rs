@@ -119,31 +119,31 @@ struct SpawnRequest {
 
 /// Settings for all processes of a [`Supervisor`].
 #[derive(Clone, Debug, Default)]
-pub struct Settings {
+pub struct SupervisorSettings {
     cores: Option<Cores>,
     socket_directory: Option<PathBuf>,
     own_shared_memory: bool,
 }
 
-impl Settings {
+impl SupervisorSettings {
     /// Restricts the processes to `cores`. They inherit the CPU affinity of the spawning thread. `None`
     /// allows all cores.
-    pub fn on(cores: Option<Cores>) -> Settings {
-        Settings { cores, ..Settings::default() }
+    pub fn on(cores: Option<Cores>) -> SupervisorSettings {
+        SupervisorSettings { cores, ..SupervisorSettings::default() }
     }
 
     /// Deletes all sockets under this directory after the supervisor and its processes have exited, even if
     /// the harness is killed. Many tools can't copy or archive sockets.
     #[must_use]
-    pub fn deleting_sockets_in(self, directory: PathBuf) -> Settings {
-        Settings { socket_directory: Some(directory), ..self }
+    pub fn deleting_sockets_in(self, directory: PathBuf) -> SupervisorSettings {
+        SupervisorSettings { socket_directory: Some(directory), ..self }
     }
 
     /// Isolates each process's shared memory, so that the kernel frees it when the process and its
     /// descendants exit. Has no effect if user namespaces are unavailable.
     #[must_use]
-    pub fn with_own_shared_memory(self) -> Settings {
-        Settings { own_shared_memory: true, ..self }
+    pub fn with_own_shared_memory(self) -> SupervisorSettings {
+        SupervisorSettings { own_shared_memory: true, ..self }
     }
 }
 
@@ -157,12 +157,12 @@ pub struct Supervisor {
 impl Supervisor {
     /// Starts the spawning thread, which runs until all supervisors and processes are dropped.
     pub fn start() -> Result<Supervisor, LaunchError> {
-        Supervisor::start_with(Settings::default())
+        Supervisor::start_with(SupervisorSettings::default())
     }
 
     /// Like `start`, but with custom settings.
-    pub fn start_with(settings: Settings) -> Result<Supervisor, LaunchError> {
-        let Settings { cores, socket_directory, own_shared_memory } = settings;
+    pub fn start_with(settings: SupervisorSettings) -> Result<Supervisor, LaunchError> {
+        let SupervisorSettings { cores, socket_directory, own_shared_memory } = settings;
         let (requests, received) = mpsc::sync_channel::<SpawnRequest>(0);
         let guard = Guard::start(socket_directory.as_deref()).map_err(LaunchError::Supervisor)?;
         let work = move || {

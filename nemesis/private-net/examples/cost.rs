@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use nemesis::{Link, NodeId};
-use private_net::{Network, Settings, address};
+use private_net::{Network, NetworkSettings, address};
 
 const LINK: Link = Link { from: NodeId(1), to: NodeId(2) };
 
@@ -49,7 +49,7 @@ fn main() -> ExitCode {
     let directory = tempfile::tempdir().unwrap();
     let began = Instant::now();
     private_net::enter().unwrap();
-    let network = Network::open(&nemesis::cluster(7), directory.path(), Settings::default()).unwrap();
+    let network = Network::open(&nemesis::cluster(7), directory.path(), NetworkSettings::default()).unwrap();
     let server = network.within(LINK.to, || echo(address(LINK.to))).unwrap();
     let switched = network.within(LINK.from, || TcpStream::connect(server)).unwrap().unwrap();
     println!("seven nodes, until the first connection: {:.1?}", began.elapsed());

@@ -46,7 +46,7 @@ pub use addresses::address;
 pub use holder::{HOLDER, HeldHost};
 pub use host::{FILES_HELPER, HELPER, on_host, variable_for_program, variable_on_host};
 pub use namespaces::{enter, namespace_hint};
-pub use network::{Network, Settings};
+pub use network::{Network, NetworkSettings};
 pub use requests::{Excerpt, Release};
 pub use wire::Disturbed;
 

@@ -27,7 +27,7 @@ use crate::{addresses, cannot, netlink};
 
 /// The settings of a network.
 #[derive(Debug, Default)]
-pub struct Settings {
+pub struct NetworkSettings {
     /// The delay between nodes in each direction, without any fault.
     pub delay: Duration,
     /// The random seed for link faults such as packet loss and jitter.
@@ -54,7 +54,7 @@ struct Holder {
 impl Network {
     /// Opens a network for these nodes, and writes the file `hosts` to `directory`. The process must have
     /// [entered](crate::enter) its namespaces, and have no other network.
-    pub fn open(nodes: &Nodes, directory: &Path, settings: Settings) -> io::Result<Network> {
+    pub fn open(nodes: &Nodes, directory: &Path, settings: NetworkSettings) -> io::Result<Network> {
         if let Some(node) = nodes.iter().find(|node| !(1..addresses::CLIENTS.into()).contains(&node.0)) {
             return Err(io::Error::other(format!("there is no address for {node}")));
         }
@@ -81,7 +81,7 @@ impl Network {
         held: Vec<HeldHost>,
         own_address: Ipv4Addr,
         directory: &Path,
-        settings: Settings,
+        settings: NetworkSettings,
     ) -> io::Result<Network> {
         let mut names = vec![(own_address, NodeId::CLIENTS.to_string())];
         let mut sockets = BTreeMap::new();
@@ -232,7 +232,7 @@ impl Network {
 fn start_switch(
     ports: BTreeMap<NodeId, OwnedFd>,
     names: &Names,
-    settings: Settings,
+    settings: NetworkSettings,
 ) -> io::Result<Forwarder> {
     let hosts: Vec<NodeId> = ports.keys().copied().collect();
     let capture = settings.capture.map(|file| Capture::new(file, names));

@@ -15,7 +15,7 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 use nemesis::{Link, LinkConditions, NodeId, Sever, Span};
-use private_net::{HELPER, Network, Settings, address, on_host};
+use private_net::{HELPER, Network, NetworkSettings, address, on_host};
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
@@ -53,7 +53,7 @@ fn main() -> ExitCode {
     ] {
         let directory = tempfile::tempdir_in("/tmp").unwrap();
         test(
-            &Network::open(&nemesis::cluster(2), directory.path(), Settings::default()).unwrap(),
+            &Network::open(&nemesis::cluster(2), directory.path(), NetworkSettings::default()).unwrap(),
             directory.path(),
         );
         println!("test {name} ... ok");

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
-use faulty_disk::{Mirror, Settings};
+use faulty_disk::{DiskSettings, Mirror};
 
 /// The hosts' data directories, at most one per host. Each has a [`Mirror`] that tracks which data a power
 /// failure would lose.
@@ -22,7 +22,7 @@ pub struct Disks {
 
 impl Disks {
     /// Starts mirroring a host's data directory, which must be below [`FILES`](crate::FILES).
-    pub fn open(&mut self, host: Ipv4Addr, directory: &Path, settings: Settings) -> io::Result<()> {
+    pub fn open(&mut self, host: Ipv4Addr, directory: &Path, settings: DiskSettings) -> io::Result<()> {
         self.mirrors.insert(host, Mirror::open(directory, settings, self.now)?);
         Ok(())
     }

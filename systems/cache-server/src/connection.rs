@@ -455,7 +455,7 @@ mod tests {
     use std::sync::Arc;
 
     use cache::map::{Incarnation, Map, Proposal};
-    use cache::replication::{Node, Outcome};
+    use cache::replication::{CommandOutcome, Node};
     use raft::{Bugs, Index, NodeId};
 
     use super::*;
@@ -470,7 +470,7 @@ mod tests {
         node.learn(&Arc::new(map)).unwrap();
         let read = cache::Command::parse(&["GET", "k"].map(Bytes::from), Millis(0)).unwrap();
         match node.execute(read, Millis(0), &mut Vec::new()) {
-            Outcome::Replied(Some(wait)) => wait,
+            CommandOutcome::Replied(Some(wait)) => wait,
             other => panic!("{other:?}"),
         }
     }

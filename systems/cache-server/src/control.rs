@@ -15,7 +15,7 @@ use node::cluster::{JoinError, join};
 use node::place::Misplaced;
 use node::{End, Hooks};
 use raft::{Change, Membership, NodeId};
-use replica::{Halt, Outcome};
+use replica::{CallOutcome, Halt};
 use tokio::sync::{mpsc as queue, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
@@ -279,8 +279,8 @@ async fn forget_unregistered(members: &Members, name: &str, map: &Map) -> Result
     // removes it from the map too.
     let removal = |known: &Membership| known.contains(node).then_some(Change::Remove(node)).ok_or(());
     match tokio::time::timeout(DECISION_TIMEOUT, members.0.change(removal)).await {
-        Ok(Ok(Outcome::Failed(why))) => Err(format!("CLUSTERDOWN {why}")),
-        Ok(Ok(Outcome::Unknown(_))) | Err(_) => Err(UNKNOWN_OUTCOME.to_owned()),
+        Ok(Ok(CallOutcome::Failed(why))) => Err(format!("CLUSTERDOWN {why}")),
+        Ok(Ok(CallOutcome::Unknown(_))) | Err(_) => Err(UNKNOWN_OUTCOME.to_owned()),
         Ok(Ok(_) | Err(())) => Ok(DONE.to_owned()),
     }
 }
@@ -292,10 +292,10 @@ async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<S
     let mut is_repeated = false;
     loop {
         let response = match timeout_at(deadline, handle.write(proposal.encode(), None)).await {
-            Ok(Outcome::Done(Reply::Changed(true))) => return Ok(DONE.to_owned()),
-            Ok(Outcome::Done(_)) => match proposal {
+            Ok(CallOutcome::Done(Reply::Changed(true))) => return Ok(DONE.to_owned()),
+            Ok(CallOutcome::Done(_)) => match proposal {
                 Proposal::Remove { node } | Proposal::Leave { node } => {
-                    let Outcome::Done(Reply::Map(map)) = handle.read(()).await else {
+                    let CallOutcome::Done(Reply::Map(map)) = handle.read(()).await else {
                         return Err(UNKNOWN_OUTCOME.to_owned());
                     };
                     return removal_error(&map, *node, is_repeated).map_or(Ok(DONE.to_owned()), Err);
@@ -306,7 +306,7 @@ async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<S
             Ok(rejected) if let Some(advice) = handle.needs_upgrade(&rejected) => {
                 return Err(format!("ERR {advice}"));
             }
-            Ok(Outcome::Failed(why)) => format!("CLUSTERDOWN {why}"),
+            Ok(CallOutcome::Failed(why)) => format!("CLUSTERDOWN {why}"),
             Ok(_) | Err(_) => {
                 is_repeated = true;
                 UNKNOWN_OUTCOME.to_owned()
@@ -370,8 +370,8 @@ fn hooks(notify: &Notify, figures: Arc<Metrics>, newest: watch::Sender<Arc<Map>>
 /// Renders `CACHE STATUS` from a linearizable read of the map.
 async fn read_status(members: &Members, observer: &Observer) -> Result<String, String> {
     match members.0.read(()).await {
-        Outcome::Done(Reply::Map(map)) => Ok(status::lines(&map, members, observer)),
-        Outcome::Failed(why) => Err(format!("CLUSTERDOWN {why}")),
+        CallOutcome::Done(Reply::Map(map)) => Ok(status::lines(&map, members, observer)),
+        CallOutcome::Failed(why) => Err(format!("CLUSTERDOWN {why}")),
         _ => Err("CLUSTERDOWN no answer".to_owned()),
     }
 }

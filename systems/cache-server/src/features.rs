@@ -11,7 +11,7 @@ use cache::command::table::{self, Spec};
 use cache::map::{Machine, Map};
 use cache::replication::AdmissionError;
 use node::Handle;
-use replica::Outcome;
+use replica::CallOutcome;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::invalidation;
@@ -128,7 +128,7 @@ pub(crate) async fn enable(handle: &Handle<Machine>, feature: Feature) -> Result
     let name = feature.name();
     let mut error = format!("CLUSTERDOWN {name} can't be enabled without a Raft leader");
     while let Ok(outcome) = timeout_at(deadline, handle.write(feature.log_entry(), None)).await {
-        if let Outcome::Done(_) = outcome {
+        if let CallOutcome::Done(_) = outcome {
             return Ok(());
         }
         if let Some(advice) = handle.needs_upgrade(&outcome) {

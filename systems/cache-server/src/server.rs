@@ -36,7 +36,7 @@ use crate::acl::{Acl, Login};
 use crate::backlog::{Backlog, Budget, STALL_TIMEOUT};
 use crate::blocking::Waiters;
 use crate::cluster::{Cluster, ClusterUpdates, STREAMS, Stop};
-use crate::commands::{Busy, Settings, Slowlog, Turn};
+use crate::commands::{Busy, RuntimeSettings, Slowlog, Turn};
 use crate::connection::{Connection, Next, PIECE};
 use crate::control::DONE;
 use crate::engine::Engine;
@@ -136,7 +136,7 @@ pub(crate) struct Server {
     pub(crate) is_load_requested: Arc<AtomicBool>,
     /// The connections that are paused after a failed login, oldest first.
     pub(crate) pauses: VecDeque<Pause>,
-    pub(crate) settings: Settings,
+    pub(crate) settings: RuntimeSettings,
     pub(crate) slowlog: Slowlog,
     pub(crate) counts: Counts,
     pub(crate) started: Instant,
@@ -192,7 +192,7 @@ impl Server {
             acl: Acl::default(),
             is_load_requested: Arc::default(),
             pauses: VecDeque::new(),
-            settings: Settings::default(),
+            settings: RuntimeSettings::default(),
             slowlog: Slowlog::default(),
             counts: Counts::default(),
             started: Instant::now(),

@@ -7,7 +7,7 @@ use cache::map::{Machine, Map, Reply};
 use cache::placement::Strategy;
 use node::{About, Handle};
 use prost::Message as _;
-use replica::Outcome;
+use replica::CallOutcome;
 
 /// The delay between attempts to set a new cluster's mode through Raft.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -97,7 +97,7 @@ pub(crate) async fn select(handle: Handle<Machine>, strategy: Option<Strategy>, 
     loop {
         // Use a linearizable read to make sure that the cluster is new. In an existing cluster, the proposal
         // would change nothing, but older releases couldn't read its log entry.
-        if let Outcome::Done(Reply::Map(map)) = handle.read(()).await {
+        if let CallOutcome::Done(Reply::Map(map)) = handle.read(()).await {
             if is_decided(&map) {
                 return;
             }

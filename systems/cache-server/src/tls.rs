@@ -13,7 +13,7 @@ use std::thread;
 use clap::ValueEnum;
 use mio::Waker;
 use node::cluster::ClusterFlags;
-use node::tls::{BadTls, Callers, File, Identity, Protocols, Settings, Stream, Tls, Version};
+use node::tls::{BadTls, Callers, File, Identity, Protocols, Stream, Tls, TlsPortSettings, Version};
 use node::{Accept, Security, Share};
 use tokio::sync::mpsc;
 
@@ -147,8 +147,8 @@ impl TlsFlags {
     }
 
     /// Builds the TLS settings from the flags. Returns `None` if no certificate is configured.
-    fn settings(&self) -> Result<Option<Settings>, BadTls> {
-        let mut settings = Settings {
+    fn settings(&self) -> Result<Option<TlsPortSettings>, BadTls> {
+        let mut settings = TlsPortSettings {
             identity: Identity::of(
                 ("tls-cert-file", self.tls_cert_file.as_deref()),
                 ("tls-key-file", self.tls_key_file.as_deref()),
@@ -157,7 +157,7 @@ impl TlsFlags {
                 ("tls-client-cert-file", self.tls_client_cert_file.as_deref()),
                 ("tls-client-key-file", self.tls_client_key_file.as_deref()),
             )?,
-            ..Settings::default()
+            ..TlsPortSettings::default()
         };
         settings.authorities.extend(File::of("tls-ca-cert-file", self.tls_ca_cert_file.as_deref()));
         settings.authorities.extend(File::of("tls-ca-cert-dir", self.tls_ca_cert_dir.as_deref()));

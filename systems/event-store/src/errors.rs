@@ -10,7 +10,7 @@ use events::access::AccessError;
 use events::append::Invalid;
 use events::{Damaged, Expected, StoreError};
 use prost::Message;
-use replica::Outcome;
+use replica::CallOutcome;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 use wire::event_store::client::gossip::EndPoint;
@@ -72,12 +72,14 @@ pub(crate) fn missing_part(what: &str) -> Status {
 }
 
 /// Extracts the store's reply from the outcome of a Raft read or write. Any other outcome becomes an error.
-pub(crate) fn answered(outcome: Outcome<Result<events::Reply, AccessError>>) -> Result<events::Reply, Error> {
+pub(crate) fn answered(
+    outcome: CallOutcome<Result<events::Reply, AccessError>>,
+) -> Result<events::Reply, Error> {
     match outcome {
-        Outcome::Done(reply) => Ok(reply?),
-        Outcome::Failed(why) => Err(broken(&why)),
-        Outcome::Unknown(why) => Err(Error::Cluster { why: why.to_string(), is_unknown: true }),
-        Outcome::Leads(_) | Outcome::Members(_) => {
+        CallOutcome::Done(reply) => Ok(reply?),
+        CallOutcome::Failed(why) => Err(broken(&why)),
+        CallOutcome::Unknown(why) => Err(Error::Cluster { why: why.to_string(), is_unknown: true }),
+        CallOutcome::Leads(_) | CallOutcome::Members(_) => {
             Err(Error::Cluster { why: "an unexpected response".to_owned(), is_unknown: true })
         }
     }

@@ -69,7 +69,7 @@ and with ?tls=false at its end unless it begins with https://.
 
 /// Why the program could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub(crate) enum ServeError {
     #[error("--bind {} --port {}: {source}", address.ip(), address.port())]
     Listen { address: SocketAddr, source: std::io::Error },
     #[error(transparent)]
@@ -82,12 +82,12 @@ pub(crate) enum Failure {
     PeerPort(#[from] OpenPeerPortError),
 }
 
-impl Failure {
+impl ServeError {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
-            Failure::Listen { .. } | Failure::PeerPort(_) => crate::WRONG,
-            Failure::Join(why) => why.exit_code(),
-            Failure::System(_) | Failure::Clients(_) => 1,
+            ServeError::Listen { .. } | ServeError::PeerPort(_) => crate::WRONG,
+            ServeError::Join(why) => why.exit_code(),
+            ServeError::System(_) | ServeError::Clients(_) => 1,
         }
     }
 }
@@ -165,7 +165,11 @@ fn on_applied(
 ///
 /// # Errors
 /// Stops the node and fails if authentication is on but the peer port is unprotected.
-async fn load_access(handle: &Handle<AuthStore>, access: &LocalAccess, plan: &Plan) -> Result<bool, Failure> {
+async fn load_access(
+    handle: &Handle<AuthStore>,
+    access: &LocalAccess,
+    plan: &Plan,
+) -> Result<bool, ServeError> {
     // Update `access` now, because `on_applied` may not have run yet. In its initial state authentication is
     // off, so every request would be allowed.
     let local = access.clone();
@@ -238,9 +242,9 @@ fn start_projections(
 }
 
 /// Runs a node until it is asked to stop, or cannot continue.
-pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
+pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, ServeError> {
     let address = plan.clients;
-    let clients = node::listen(address).map_err(|source| Failure::Listen { address, source })?;
+    let clients = node::listen(address).map_err(|source| ServeError::Listen { address, source })?;
     let news = Notifier::new();
     let shelf = Shelf::new(&plan.data_dir);
     let figures = Figures::default();
@@ -323,7 +327,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
             handle.stop().await;
             return Err(why.into());
         }
-        closed = &mut server => return closed.map(|()| End::Broken).map_err(Failure::from),
+        closed = &mut server => return closed.map(|()| End::Broken).map_err(ServeError::from),
     };
     closing.cancel();
     // Give open requests a grace period to finish. Stopping the node then fails any that remain.

@@ -9,7 +9,7 @@ use clap::ArgAction;
 use clap::builder::BoolishValueParser;
 use node::Security;
 use node::cluster::ClusterFlags;
-use node::tls::{BadTls, Callers, File, Identity, Settings, Tls};
+use node::tls::{BadTls, Callers, File, Identity, Tls, TlsPortSettings};
 
 /// The flags that switch TLS on.
 pub(crate) const NEEDED: &str =
@@ -51,12 +51,12 @@ impl TlsFlags {
     /// Validates the flags and loads the certificates. Returns the TLS configuration of the client port, if
     /// any, and the security settings of the node's other ports.
     pub(crate) fn load(&self, cluster: &ClusterFlags) -> Result<(Option<Tls>, Security), BadTls> {
-        let mut settings = Settings {
+        let mut settings = TlsPortSettings {
             identity: Identity::of(
                 ("certificate-file", self.certificate_file.as_deref()),
                 ("certificate-private-key-file", self.certificate_private_key_file.as_deref()),
             )?,
-            ..Settings::default()
+            ..TlsPortSettings::default()
         };
         if settings.identity.is_none() {
             return Ok((None, cluster.security(None, None, NEEDED)?));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use raft::{Envelope, Index, Membership, Now, Role, StateMachine};
-use replica::{Call, CallId, Effects, Event, Failed, Halt, Members, Outcome, Replica};
+use replica::{Call, CallId, CallOutcome, Effects, Event, Failed, Halt, Members, Replica};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use wal::{Disk, Ticket};
@@ -58,7 +58,7 @@ pub(crate) type Applied<M> = Box<dyn FnMut(&M) + Send>;
 
 /// The callers that wait for the outcome of a call.
 pub(crate) struct Callers<R> {
-    waiting: BTreeMap<CallId, oneshot::Sender<Outcome<R>>>,
+    waiting: BTreeMap<CallId, oneshot::Sender<CallOutcome<R>>>,
     last: u64,
 }
 
@@ -72,7 +72,7 @@ impl<R> Callers<R> {
         CallId(self.last)
     }
 
-    fn add(&mut self, caller: oneshot::Sender<Outcome<R>>) -> CallId {
+    fn add(&mut self, caller: oneshot::Sender<CallOutcome<R>>) -> CallId {
         let id = self.next_id();
         self.waiting.insert(id, caller);
         id
@@ -224,7 +224,7 @@ impl<M: Machine> EventLoop<M> {
         match &mut event {
             Event::Call(id, Call::Write { command, .. }) => {
                 if let Err(why) = self.levels.admit(machine, command) {
-                    effects.reply.push((*id, Outcome::Failed(Failed::Refused(why))));
+                    effects.reply.push((*id, CallOutcome::Failed(Failed::Refused(why))));
                     return None;
                 }
             }
@@ -267,7 +267,7 @@ impl<M: Machine> EventLoop<M> {
         }
         for (call, outcome) in effects.reply.drain(..) {
             // This comes after the `applied` callback, so that the server's own state is up to date too.
-            if let Outcome::Members(members) = &outcome {
+            if let CallOutcome::Members(members) = &outcome {
                 self.note_current_members(members);
             }
             // A probe has no caller, and doesn't count as a request.

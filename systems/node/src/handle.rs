@@ -10,7 +10,7 @@ use raft::{
     Change, ChangeError, Command, Envelope, Membership, NodeId, RequestError, RequestId, StateMachine,
     Unchanged,
 };
-use replica::{Call, Failed, Outcome, Reclaim, Unknown};
+use replica::{Call, CallOutcome, Failed, Reclaim, Unknown};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -34,20 +34,20 @@ impl<M> Machine for M where M: StateMachine<Query: Send + 'static, Reply: Send +
 /// An input to the event loop: a Raft message from a peer, or a request from a `Handle`.
 pub(crate) enum Request<M: StateMachine> {
     Peer(Envelope),
-    Call(Call<M::Query>, oneshot::Sender<Outcome<M::Reply>>),
+    Call(Call<M::Query>, oneshot::Sender<CallOutcome<M::Reply>>),
     Inspect(Box<dyn FnOnce(&M) + Send>),
     Reclaim(Reclaim, Reclaimed),
 }
 
 /// The channel for the result of [`Handle::reclaim`].
-pub(crate) type Reclaimed = oneshot::Sender<Result<(), wal::Failure>>;
+pub(crate) type Reclaimed = oneshot::Sender<Result<(), wal::DiskError>>;
 
 /// The error from `Handle::reclaim`, which frees disk space by taking a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum ReclaimError {
     /// The new snapshot could not be written. The node keeps running with its old files.
     #[error("cannot write a snapshot: {0}")]
-    Disk(wal::Failure),
+    Disk(wal::DiskError),
     /// The node stopped before the space was freed.
     #[error("the node has stopped")]
     Stopped,
@@ -63,9 +63,9 @@ const RETRY_WAIT: Duration = Duration::from_millis(20);
 
 /// Returns true if a membership change was rejected for a temporary reason. The leader did not append it to
 /// the log, so it is safe to retry.
-fn is_retryable_change<R>(outcome: &Outcome<R>) -> bool {
-    let (Outcome::Failed(Failed::Refused(RequestError::Change(why)))
-    | Outcome::Unknown(Unknown::Refused(RequestError::Change(why)))) = outcome
+fn is_retryable_change<R>(outcome: &CallOutcome<R>) -> bool {
+    let (CallOutcome::Failed(Failed::Refused(RequestError::Change(why)))
+    | CallOutcome::Unknown(Unknown::Refused(RequestError::Change(why)))) = outcome
     else {
         return false;
     };
@@ -102,10 +102,11 @@ impl<M: StateMachine> Handle<M> {
     ///
     /// A command that some member's version cannot execute is rejected. See
     /// [`needs_upgrade`](Handle::needs_upgrade).
-    pub async fn write(&self, command: Command, request: Option<RequestId>) -> Outcome<M::Reply> {
+    pub async fn write(&self, command: Command, request: Option<RequestId>) -> CallOutcome<M::Reply> {
         self.shared.counters.writes.add(1);
-        let outcome = self.call(Call::Write { request, command }, Outcome::Unknown(Unknown::Halted)).await;
-        if !matches!(outcome, Outcome::Done(_)) {
+        let outcome =
+            self.call(Call::Write { request, command }, CallOutcome::Unknown(Unknown::Halted)).await;
+        if !matches!(outcome, CallOutcome::Done(_)) {
             self.shared.counters.failed_writes.add(1);
         }
         outcome
@@ -113,7 +114,7 @@ impl<M: StateMachine> Handle<M> {
 
     /// Returns an error message for the client if a write was rejected because a member cannot execute it.
     /// The message names the member and the fix.
-    pub fn needs_upgrade(&self, written: &Outcome<M::Reply>) -> Option<String> {
+    pub fn needs_upgrade(&self, written: &CallOutcome<M::Reply>) -> Option<String> {
         let member = levels::outdated_member(written)?;
         Some(levels::advice(&self.known_members(), member))
     }
@@ -131,9 +132,9 @@ impl<M: StateMachine> Handle<M> {
     }
 
     /// Performs a linearizable read.
-    pub async fn read(&self, query: M::Query) -> Outcome<M::Reply> {
+    pub async fn read(&self, query: M::Query) -> CallOutcome<M::Reply> {
         self.shared.counters.reads.add(1);
-        self.call(Call::Read(query), Outcome::Failed(Failed::Halted)).await
+        self.call(Call::Read(query), CallOutcome::Failed(Failed::Halted)).await
     }
 
     /// Returns true if this node has applied everything that was committed when it started. Until then, a
@@ -152,9 +153,9 @@ impl<M: StateMachine> Handle<M> {
     }
 
     /// Reads this node's local state, which may be stale.
-    pub async fn stale(&self, query: M::Query) -> Outcome<M::Reply> {
+    pub async fn stale(&self, query: M::Query) -> CallOutcome<M::Reply> {
         self.shared.counters.stale_reads.add(1);
-        self.call(Call::Stale(query), Outcome::Failed(Failed::Halted)).await
+        self.call(Call::Stale(query), CallOutcome::Failed(Failed::Halted)).await
     }
 
     /// Runs `look` on this node's local state. `look` must not block. Waits while the queue is full, and
@@ -236,15 +237,15 @@ impl<M: StateMachine> Handle<M> {
     pub async fn change<E>(
         &self,
         decide: impl Fn(&Membership) -> Result<Change, E>,
-    ) -> Result<Outcome<M::Reply>, E> {
+    ) -> Result<CallOutcome<M::Reply>, E> {
         let start = Instant::now();
         loop {
             let members = match self.members().await {
-                Outcome::Members(members) => members,
+                CallOutcome::Members(members) => members,
                 other => return Ok(other),
             };
             let call = Call::Change(vec![Change::Since(members.since), decide(&members)?]);
-            let outcome = self.call(call, Outcome::Unknown(Unknown::Halted)).await;
+            let outcome = self.call(call, CallOutcome::Unknown(Unknown::Halted)).await;
             if !is_retryable_change(&outcome) || start.elapsed() > RETRY_FOR {
                 return Ok(outcome);
             }
@@ -254,13 +255,13 @@ impl<M: StateMachine> Handle<M> {
 
     /// Transfers leadership to `to` or, if that is `None`, to the recently active voter with the most
     /// complete log. Fails unless this node or `to` is the leader.
-    pub(crate) async fn transfer(&self, to: Option<NodeId>) -> Outcome<M::Reply> {
-        self.call(Call::Transfer(to), Outcome::Unknown(Unknown::Halted)).await
+    pub(crate) async fn transfer(&self, to: Option<NodeId>) -> CallOutcome<M::Reply> {
+        self.call(Call::Transfer(to), CallOutcome::Unknown(Unknown::Halted)).await
     }
 
     /// Reads the membership linearizably.
-    pub async fn members(&self) -> Outcome<M::Reply> {
-        self.call(Call::Members, Outcome::Failed(Failed::Halted)).await
+    pub async fn members(&self) -> CallOutcome<M::Reply> {
+        self.call(Call::Members, CallOutcome::Failed(Failed::Halted)).await
     }
 
     /// Returns the membership that this node has applied, which may be stale.
@@ -304,7 +305,7 @@ impl<M: StateMachine> Handle<M> {
         ended.ok().and_then(|end| (*end).clone()).unwrap_or(End::Broken)
     }
 
-    async fn call(&self, call: Call<M::Query>, gone: Outcome<M::Reply>) -> Outcome<M::Reply> {
+    async fn call(&self, call: Call<M::Query>, gone: CallOutcome<M::Reply>) -> CallOutcome<M::Reply> {
         self.ask(|reply| Request::Call(call, reply), gone).await
     }
 
@@ -312,17 +313,17 @@ impl<M: StateMachine> Handle<M> {
     /// the node stops before it responds.
     async fn ask(
         &self,
-        request: impl FnOnce(oneshot::Sender<Outcome<M::Reply>>) -> Request<M>,
-        gone: Outcome<M::Reply>,
-    ) -> Outcome<M::Reply> {
+        request: impl FnOnce(oneshot::Sender<CallOutcome<M::Reply>>) -> Request<M>,
+        gone: CallOutcome<M::Reply>,
+    ) -> CallOutcome<M::Reply> {
         let (reply, response) = oneshot::channel();
         match self.queue.try_send(request(reply)) {
             Ok(()) => response.await.unwrap_or(gone),
             Err(TrySendError::Full(_)) => {
                 self.shared.counters.rejected_calls.add(1);
-                Outcome::Failed(Failed::Busy)
+                CallOutcome::Failed(Failed::Busy)
             }
-            Err(TrySendError::Closed(_)) => Outcome::Failed(Failed::Halted),
+            Err(TrySendError::Closed(_)) => CallOutcome::Failed(Failed::Halted),
         }
     }
 }

@@ -14,7 +14,7 @@
 use bytes::Bytes;
 use prost::Message;
 use raft::{Command, Envelope, Membership, NodeId, Proposal, RequestError, StateMachine, Unchanged, Wanted};
-use replica::{Failed, Outcome, Unknown};
+use replica::{CallOutcome, Failed, Unknown};
 use wire::peer::About;
 
 use crate::cluster_id::ClusterId;
@@ -59,10 +59,10 @@ pub(crate) fn published(members: &Membership, node: NodeId) -> Published {
 }
 
 /// Returns the outdated member that caused a write to be rejected, if any.
-pub(crate) fn outdated_member<R>(written: &Outcome<R>) -> Option<NodeId> {
+pub(crate) fn outdated_member<R>(written: &CallOutcome<R>) -> Option<NodeId> {
     match written {
-        Outcome::Failed(Failed::Refused(RequestError::Change(Unchanged::Behind(member))))
-        | Outcome::Unknown(Unknown::Refused(RequestError::Change(Unchanged::Behind(member)))) => {
+        CallOutcome::Failed(Failed::Refused(RequestError::Change(Unchanged::Behind(member))))
+        | CallOutcome::Unknown(Unknown::Refused(RequestError::Change(Unchanged::Behind(member)))) => {
             Some(*member)
         }
         _ => None,

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use prost::Message;
 use raft::{Change, Membership, NodeId};
-use replica::Outcome;
+use replica::CallOutcome;
 use wire::peer::About;
 
 use crate::cluster_id::{Claim, ClusterId};
@@ -55,8 +55,8 @@ pub(crate) async fn publish<M: Machine>(handle: Handle<M>, own: NodeId, about: A
         let outcome = handle.change(decide).await;
         wait = (wait * 2).min(LONG_WAIT);
         let why = match outcome {
-            Ok(Outcome::Failed(why)) => why.to_string(),
-            Ok(Outcome::Unknown(why)) => why.to_string(),
+            Ok(CallOutcome::Failed(why)) => why.to_string(),
+            Ok(CallOutcome::Unknown(why)) => why.to_string(),
             Ok(_) | Err(_) => {
                 wait = SHORT_WAIT;
                 continue;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, Weak};
 
 use raft::{Membership, NodeId};
-use replica::{Halt, Outcome};
+use replica::{CallOutcome, Halt};
 use tokio::sync::SetOnce;
 use wal::SyncTimes;
 
@@ -56,11 +56,11 @@ impl Counter {
 }
 
 impl Counters {
-    pub(crate) fn count_outcome<R>(&self, outcome: &Outcome<R>) {
+    pub(crate) fn count_outcome<R>(&self, outcome: &CallOutcome<R>) {
         match outcome {
-            Outcome::Done(_) | Outcome::Leads(_) | Outcome::Members(_) => self.done.add(1),
-            Outcome::Failed(_) => self.failed.add(1),
-            Outcome::Unknown(_) => self.unknown.add(1),
+            CallOutcome::Done(_) | CallOutcome::Leads(_) | CallOutcome::Members(_) => self.done.add(1),
+            CallOutcome::Failed(_) => self.failed.add(1),
+            CallOutcome::Unknown(_) => self.unknown.add(1),
         }
     }
 }

@@ -14,7 +14,7 @@ pub enum End {
     /// The node was asked to stop, but the disk failed while it was closing the log. This loses no
     /// acknowledged writes.
     #[error("stopped, but closing the log failed: {0}")]
-    Untidy(wal::Failure),
+    Untidy(wal::DiskError),
     /// The node stopped itself: its state can no longer be trusted, or the cluster has removed it.
     #[error("halted: {0}")]
     Halted(Halt),

@@ -42,7 +42,7 @@ pub struct Fold {
     /// The keys whose records are computed. Changes to other records are skipped.
     scope: Scope,
     since_file: Scanned,
-    failure: Option<Failure>,
+    failure: Option<FoldError>,
     /// True if the projection has stopped because its state exceeded this node's memory limit.
     is_too_large: bool,
     is_outdated: bool,
@@ -81,7 +81,7 @@ pub(crate) struct State {
     printable(stream),
     printable(why)
 )]
-pub struct Failure {
+pub struct FoldError {
     /// The position of the event that cannot be applied.
     pub position: u64,
     /// The event's type.
@@ -184,7 +184,7 @@ impl Fold {
     }
 
     /// Returns the error that stopped the projection, if any.
-    pub fn failure(&self) -> Option<&Failure> {
+    pub fn failure(&self) -> Option<&FoldError> {
         self.failure.as_ref()
     }
 
@@ -342,7 +342,7 @@ impl Fold {
         if let Err(why) = applied {
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
             let (kind, stream) = (text(&event.sent.kind), text(&event.stream));
-            self.failure = Some(Failure { position: event.position, kind, stream, why });
+            self.failure = Some(FoldError { position: event.position, kind, stream, why });
             return Vec::new();
         }
         self.position = event.position;

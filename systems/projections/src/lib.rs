@@ -22,7 +22,7 @@
 //! ```
 //!
 //! A [`Fold`] applies events to the state. If an event lacks data that a rule needs, the fold stops with a
-//! [`Failure`], and keeps the state from before that event.
+//! [`FoldError`], and keeps the state from before that event.
 //!
 //! A fold doesn't have to start at the first event. It can resume from a state that [`state_file`] has saved.
 //!
@@ -67,7 +67,7 @@ pub use changes::Changes;
 pub use code::{Codes, Projection};
 pub use copies::EmittedCopies;
 pub use definition::{BadDefinition, Definition};
-pub use fold::{Failure, Fold, Record};
+pub use fold::{Fold, FoldError, Record};
 pub use rebuild::{RebuildError, RebuildState};
 pub use registry::Registry;
 pub use runner::{Options, Runner};

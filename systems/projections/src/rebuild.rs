@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use events::{Archive, Damaged, Files, View};
 
-use crate::fold::{Failure, Fold};
+use crate::fold::{Fold, FoldError};
 use crate::storage::{self, Storage};
 
 /// The progress of a rebuild on one node.
@@ -38,7 +38,7 @@ pub enum RebuildError {
     Damaged(Damaged),
     /// The replay could not apply an event that the previous state includes.
     #[error("the replay {0}")]
-    Stopped(Failure),
+    Stopped(FoldError),
     /// The replay emitted a different number of events from the previous state, so it cannot continue the
     /// output stream.
     #[error(

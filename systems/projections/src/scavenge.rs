@@ -14,7 +14,7 @@ use std::fmt;
 
 use events::{Event, View};
 
-use crate::fold::{Failure, Fold};
+use crate::fold::{Fold, FoldError};
 use crate::registry::{OutputCheckpoint, Registry, SCAVENGED, STREAM};
 use crate::version::Version;
 
@@ -187,7 +187,7 @@ impl fmt::Display for ScavengeImpact {
         }
 
         match (self.old.failure(), new.failure()) {
-            (Some(Failure { position, .. }), None) => {
+            (Some(FoldError { position, .. }), None) => {
                 write!(f, "; it no longer stops at position {position}")
             }
             (old, Some(failure)) if old != Some(failure) => write!(f, "; it will be {failure}"),

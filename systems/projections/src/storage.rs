@@ -8,7 +8,7 @@ use std::io;
 
 use events::{Archive, Bug, Files, View};
 
-use crate::fold::{Failure, Fold};
+use crate::fold::{Fold, FoldError};
 use crate::scope::Scope;
 use crate::state_file::{self, ReadAt, StateFile};
 use crate::version::{Id, Version};
@@ -76,7 +76,7 @@ pub enum SnapshotError {
     Gone,
     /// The projection has failed.
     #[error("it has {0}")]
-    Stopped(Failure),
+    Stopped(FoldError),
     /// The output stream contains an event that the projection didn't emit, so the projection couldn't resume
     /// from a saved state.
     #[error("its output stream contains an event that it did not emit")]

@@ -12,7 +12,7 @@ use kv::auth::{Access, AuthError, AuthReply, AuthStore, Caller, encode_command};
 use kv::{Alarm, AlarmCause, Answer, Command, Query, ReadOnly, Revision, check};
 use node::operators::{Ids, Operators};
 use raft::{NodeId, RequestId};
-use replica::Outcome;
+use replica::CallOutcome;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 use wire::etcdserverpb as pb;
@@ -108,7 +108,7 @@ impl Api {
     /// Waits until this node has applied everything that was committed before this call.
     pub(crate) async fn catch_up(&self) -> Result<(), Status> {
         match self.handle.members().await {
-            Outcome::Members(_) => Ok(()),
+            CallOutcome::Members(_) => Ok(()),
             other => Self::reply(other).map(drop),
         }
     }
@@ -226,14 +226,14 @@ impl Api {
         self.done(Self::reply(outcome)?)
     }
 
-    fn reply(outcome: Outcome<AuthReply>) -> Result<AuthReply, Status> {
+    fn reply(outcome: CallOutcome<AuthReply>) -> Result<AuthReply, Status> {
         match outcome {
-            Outcome::Done(reply) => Ok(reply),
-            Outcome::Leads(_) | Outcome::Members(_) => {
+            CallOutcome::Done(reply) => Ok(reply),
+            CallOutcome::Leads(_) | CallOutcome::Members(_) => {
                 Err(Status::internal("the replica returned an unexpected outcome"))
             }
-            Outcome::Failed(why) => Err(rejection::failed(why)),
-            Outcome::Unknown(why) => Err(rejection::unknown(why)),
+            CallOutcome::Failed(why) => Err(rejection::failed(why)),
+            CallOutcome::Unknown(why) => Err(rejection::unknown(why)),
         }
     }
 

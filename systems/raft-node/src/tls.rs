@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use clap::ArgMatches;
 use clap::builder::BoolishValueParser;
 use clap::parser::ValueSource;
-use node::tls::{BadTls, Callers, File, Identity, Settings, Tls, Version, warn_of_open_port};
+use node::tls::{BadTls, Callers, File, Identity, Tls, TlsPortSettings, Version, warn_of_open_port};
 use node::urls::is_https;
 use node::{OpenPeerPortError, Security};
 
@@ -148,7 +148,7 @@ impl TlsFlags {
         Ok(ports)
     }
 
-    fn for_clients(&self) -> Result<Option<Settings>, BadTls> {
+    fn for_clients(&self) -> Result<Option<TlsPortSettings>, BadTls> {
         let mut settings = self.common();
         settings.identity =
             Identity::of(("cert-file", self.cert_file.as_deref()), ("key-file", self.key_file.as_deref()))?;
@@ -166,7 +166,7 @@ impl TlsFlags {
         Ok(settings.identity.is_some().then_some(settings))
     }
 
-    fn for_peers(&self) -> Result<Option<Settings>, BadTls> {
+    fn for_peers(&self) -> Result<Option<TlsPortSettings>, BadTls> {
         let mut settings = self.common();
         settings.identity = Identity::of(
             ("peer-cert-file", self.peer_cert_file.as_deref()),
@@ -193,9 +193,9 @@ impl TlsFlags {
     }
 
     /// The settings that all ports share.
-    fn common(&self) -> Settings {
+    fn common(&self) -> TlsPortSettings {
         let allowed = self.tls_min_version..=self.tls_max_version;
-        let mut settings = Settings::default();
+        let mut settings = TlsPortSettings::default();
         settings.disabled_versions.extend(Version::ALL.iter().filter(|version| !allowed.contains(version)));
         settings.cipher_suites.clone_from(&self.cipher_suites);
         settings

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 use raft::machine::Unreadable;
 use raft::{Command, Entry, Membership, NodeId, Now, Role, SessionId, StateMachine};
-use replica::{Call, CallId, Config, Effects, Event, OpenError, Outcome, Replica, Timer};
+use replica::{Call, CallId, CallOutcome, Config, Effects, Event, OpenError, Replica, Timer};
 use wal::{Identity, MemoryDisk};
 
 /// The replicated state: a counter. Each command adds 1, and each reply is the current value.
@@ -65,7 +65,7 @@ struct Cluster {
 impl Cluster {
     /// Delivers an event to a replica, and then processes all resulting messages and disk writes. Returns the
     /// outcomes of the client calls that completed.
-    fn run(&mut self, id: NodeId, event: Event<()>) -> Vec<Outcome<u64>> {
+    fn run(&mut self, id: NodeId, event: Event<()>) -> Vec<CallOutcome<u64>> {
         let (mut events, mut outcomes) = (VecDeque::from([(id, event)]), Vec::new());
         while let Some((id, event)) = events.pop_front() {
             // Drop messages to a replica that has been removed.
@@ -111,13 +111,13 @@ fn main() -> Result<(), OpenError> {
     cluster.elect(n1);
     let write = Call::Write { request: None, command: Bytes::from_static(b"add 1") };
     // Any replica accepts calls, and forwards them to the leader.
-    assert_eq!(cluster.run(n2, Event::Call(CallId(1), write)), [Outcome::Done(1)]);
+    assert_eq!(cluster.run(n2, Event::Call(CallId(1), write)), [CallOutcome::Done(1)]);
     println!("a write through {n2} is done: the counter is 1");
 
     cluster.replicas.remove(&n1);
     println!("{n1} is lost");
     cluster.elect(n3);
-    assert_eq!(cluster.run(n2, Event::Call(CallId(2), Call::Read(()))), [Outcome::Done(1)]);
+    assert_eq!(cluster.run(n2, Event::Call(CallId(2), Call::Read(()))), [CallOutcome::Done(1)]);
     println!("a read through {n2} returns 1: the write is still there");
     Ok(())
 }

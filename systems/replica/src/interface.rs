@@ -86,7 +86,7 @@ pub struct Effects<R> {
     /// Messages for peers. Losing them can delay progress, but is safe.
     pub send: Vec<Envelope>,
     /// The outcomes of calls. Each call gets exactly one.
-    pub reply: Vec<(CallId, Outcome<R>)>,
+    pub reply: Vec<(CallId, CallOutcome<R>)>,
     /// Timers to arm, replacing earlier deadlines.
     pub arm: BTreeMap<Timer, Wait>,
     /// Set if this node must stop. All pending calls have been completed, and the replica processes no more
@@ -102,7 +102,7 @@ impl<R> Default for Effects<R> {
 
 /// The outcome of a call. The checker relies on the difference between done, failed and unknown.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Outcome<R> {
+pub enum CallOutcome<R> {
     /// The call succeeded. Holds the state machine's reply.
     Done(R),
     /// Leadership was transferred to this member.
@@ -206,7 +206,7 @@ pub enum Halt {
     Removed,
     /// A write or sync failed. The disk's contents are now unknown, even if a retry were to succeed.
     #[error("the disk failed: {0}")]
-    Disk(#[from] wal::Failure),
+    Disk(#[from] wal::DiskError),
     /// Stored data can't be used, for example because a different build or cluster wrote it.
     #[error("{0}")]
     Snapshot(String),
@@ -309,11 +309,11 @@ pub enum Fate<R> {
 
 impl<R> Fate<R> {
     /// The outcome for the client, if the entry has one.
-    pub(crate) fn outcome(self) -> Option<Outcome<R>> {
+    pub(crate) fn outcome(self) -> Option<CallOutcome<R>> {
         match self {
             Fate::Passed | Fate::Opened => None,
-            Fate::Done(reply) | Fate::Repeated(Some(reply)) => Some(Outcome::Done(reply)),
-            Fate::Repeated(None) | Fate::Forgotten => Some(Outcome::Unknown(Unknown::Forgotten)),
+            Fate::Done(reply) | Fate::Repeated(Some(reply)) => Some(CallOutcome::Done(reply)),
+            Fate::Repeated(None) | Fate::Forgotten => Some(CallOutcome::Unknown(Unknown::Forgotten)),
         }
     }
 }

@@ -43,7 +43,7 @@ mod timers;
 mod waiting;
 
 pub use interface::{
-    Call, CallId, Discarded, Effects, Event, Failed, Fate, Halt, Members, Noted, Outcome, Status, Timer,
+    Call, CallId, CallOutcome, Discarded, Effects, Event, Failed, Fate, Halt, Members, Noted, Status, Timer,
     Unknown, Wait,
 };
 pub use reclaim::Reclaim;

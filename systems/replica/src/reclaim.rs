@@ -8,7 +8,7 @@
 //! Reclaiming is local to one node and doesn't change the replicated state.
 
 use raft::{Checkpoint, Index, StateMachine};
-use wal::{Disk, Failure};
+use wal::{Disk, DiskError};
 
 use crate::replica::Replica;
 
@@ -30,7 +30,7 @@ pub(crate) enum Reclaiming {
     Idle,
     /// Waiting for a durable snapshot that includes this index.
     Waiting(Index, Reclaim),
-    Done(Result<(), Failure>),
+    Done(Result<(), DiskError>),
 }
 
 impl Reclaiming {
@@ -41,7 +41,7 @@ impl Reclaiming {
 
     /// Fails the pending reclaim request, if any. Otherwise, the replica would keep retrying the snapshot on
     /// a full disk.
-    pub(crate) fn fail(&mut self, failure: Failure) {
+    pub(crate) fn fail(&mut self, failure: DiskError) {
         if let Reclaiming::Waiting(..) = self {
             *self = Reclaiming::Done(Err(failure));
         }
@@ -66,7 +66,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     /// Returns the result of [`reclaim`](Replica::reclaim) once it has finished. It fails if the snapshot
     /// can't be written, which doesn't affect the replica otherwise.
-    pub fn take_reclaimed(&mut self) -> Option<Result<(), Failure>> {
+    pub fn take_reclaimed(&mut self) -> Option<Result<(), DiskError>> {
         match std::mem::take(&mut self.reclaiming) {
             Reclaiming::Done(result) => Some(result),
             unfinished => {

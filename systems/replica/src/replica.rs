@@ -24,7 +24,7 @@ use self::journal::Journal;
 pub use self::journal::Wanted;
 use self::own_session::OwnSession;
 use crate::attachments::Storing;
-use crate::interface::{Effects, Event, Failed, Halt, Members, Outcome, Status, Timer};
+use crate::interface::{CallOutcome, Effects, Event, Failed, Halt, Members, Status, Timer};
 use crate::reclaim::Reclaiming;
 use crate::sessions::Sessions;
 use crate::snapshots::{self, Snapshots};
@@ -154,7 +154,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     pub fn step(&mut self, now: Now, event: Event<M::Query>, effects: &mut Effects<M::Reply>) {
         if self.halted {
             if let Event::Call(call, _) = event {
-                effects.reply.push((call, Outcome::Failed(Failed::Halted)));
+                effects.reply.push((call, CallOutcome::Failed(Failed::Halted)));
             }
             return;
         }
@@ -241,7 +241,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     ///
     /// # Errors
     /// Fails on a disk error. Acknowledged writes remain durable.
-    pub fn close(self) -> Result<D, wal::Failure> {
+    pub fn close(self) -> Result<D, wal::DiskError> {
         self.wal.close()
     }
 

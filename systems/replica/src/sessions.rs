@@ -48,7 +48,7 @@ struct Session<R> {
 
 /// The result of checking a request against the session table.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict<R> {
+pub(crate) enum SessionCheck<R> {
     /// The request is new. Execute it, and [`Sessions::record`] the reply.
     Execute,
     /// The request was already executed, with this reply.
@@ -65,23 +65,23 @@ impl<R: Clone> Sessions<R> {
 
     /// Decides whether to execute a committed request. `stamp` and `index` come from its log entry. A
     /// session's first request opens the session.
-    pub(crate) fn admit(&mut self, request: &Request, stamp: Wall, index: u64) -> Verdict<R> {
+    pub(crate) fn admit(&mut self, request: &Request, stamp: Wall, index: u64) -> SessionCheck<R> {
         let RequestId { session, seq } = request.id;
         if seq == 1 && !self.open.contains_key(&session) {
             self.make_room();
             let new = Session { floor: 1, used: (stamp, index), replies: BTreeMap::new() };
             self.open.insert(session, new);
         }
-        let Some(session) = self.open.get_mut(&session) else { return Verdict::Forgotten };
+        let Some(session) = self.open.get_mut(&session) else { return SessionCheck::Forgotten };
         session.used = (stamp, index);
         if let Some(reply) = session.replies.get(&seq) {
-            return Verdict::Repeat(reply.clone());
+            return SessionCheck::Repeat(reply.clone());
         }
         if seq < session.floor {
-            return Verdict::Forgotten;
+            return SessionCheck::Forgotten;
         }
         session.raise_floor(request.floor.min(seq));
-        Verdict::Execute
+        SessionCheck::Execute
     }
 
     /// Whether [`Sessions::admit`] would decide to execute this request if its entry came next.
@@ -204,7 +204,7 @@ mod tests {
 
     fn execute(table: &mut Sessions<u64>, request: &Request, stamp: u64) {
         assert!(table.would_execute(request.id), "{request:?}");
-        assert_eq!(table.admit(request, Wall(stamp), stamp), Verdict::Execute, "{request:?}");
+        assert_eq!(table.admit(request, Wall(stamp), stamp), SessionCheck::Execute, "{request:?}");
         table.record(request.id, Some(request.id.seq * 10));
     }
 
@@ -214,7 +214,7 @@ mod tests {
         let first = request(1, 1, 1);
         execute(&mut table, &first, 1);
         assert!(!table.would_execute(first.id));
-        assert_eq!(table.admit(&first, Wall(2), 2), Verdict::Repeat(Some(10)));
+        assert_eq!(table.admit(&first, Wall(2), 2), SessionCheck::Repeat(Some(10)));
     }
 
     #[test]
@@ -243,7 +243,7 @@ mod tests {
         execute(&mut table, &request(1, 1, 1), 1);
         execute(&mut table, &request(1, 3, 1), 2);
         execute(&mut table, &request(1, 2, 1), 3);
-        assert_eq!(table.admit(&request(1, 3, 1), Wall(4), 4), Verdict::Repeat(Some(30)));
+        assert_eq!(table.admit(&request(1, 3, 1), Wall(4), 4), SessionCheck::Repeat(Some(30)));
     }
 
     #[test]
@@ -252,15 +252,15 @@ mod tests {
         execute(&mut table, &request(1, 1, 1), 1);
         execute(&mut table, &request(1, 4, 4), 2);
         assert!(!table.would_execute(request(1, 3, 1).id));
-        assert_eq!(table.admit(&request(1, 3, 1), Wall(3), 3), Verdict::Forgotten);
-        assert_eq!(table.admit(&request(1, 1, 1), Wall(4), 4), Verdict::Forgotten);
+        assert_eq!(table.admit(&request(1, 3, 1), Wall(3), 3), SessionCheck::Forgotten);
+        assert_eq!(table.admit(&request(1, 1, 1), Wall(4), 4), SessionCheck::Forgotten);
     }
 
     #[test]
     fn requests_of_unknown_sessions_are_not_executed() {
         let mut table: Sessions<u64> = Sessions::new(LIMIT);
         assert!(!table.would_execute(request(1, 2, 1).id));
-        assert_eq!(table.admit(&request(1, 2, 1), Wall(1), 1), Verdict::Forgotten);
+        assert_eq!(table.admit(&request(1, 2, 1), Wall(1), 1), SessionCheck::Forgotten);
     }
 
     #[test]
@@ -271,7 +271,7 @@ mod tests {
         execute(&mut table, &request(1, 2, 1), 3);
         execute(&mut table, &request(3, 1, 1), 4);
         assert_eq!(table.len(), 2);
-        assert_eq!(table.admit(&request(2, 2, 1), Wall(5), 5), Verdict::Forgotten);
+        assert_eq!(table.admit(&request(2, 2, 1), Wall(5), 5), SessionCheck::Forgotten);
         execute(&mut table, &request(1, 3, 1), 6);
     }
 }

@@ -280,7 +280,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     }
 
     /// Cleans up after a snapshot couldn't be written. The node keeps running.
-    pub(crate) fn on_draft_given_up(&mut self, source: Source, failure: wal::Failure) {
+    pub(crate) fn on_draft_given_up(&mut self, source: Source, failure: wal::DiskError) {
         match source {
             Source::Taken => {
                 self.snapshots.taking = None;

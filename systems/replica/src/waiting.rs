@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft::{Bug, Bugs, Entry, EntryId, Index, Mono, RequestError, RequestId};
 
-use crate::interface::{CallId, Failed, Outcome, Unknown};
+use crate::interface::{CallId, CallOutcome, Failed, Unknown};
 
 /// The client calls that are waiting for a result.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ struct Read<Q> {
 }
 
 /// The outcomes of completed calls, which the replica returns to its caller.
-type Replies<R> = Vec<(CallId, Outcome<R>)>;
+type Replies<R> = Vec<(CallId, CallOutcome<R>)>;
 
 impl<Q> Waiting<Q> {
     pub(crate) fn new(bugs: Bugs) -> Waiting<Q> {
@@ -110,7 +110,12 @@ impl<Q> Waiting<Q> {
     }
 
     /// Completes a leadership transfer with the given outcome.
-    pub(crate) fn transferred<R>(&mut self, id: RequestId, outcome: Outcome<R>, replies: &mut Replies<R>) {
+    pub(crate) fn transferred<R>(
+        &mut self,
+        id: RequestId,
+        outcome: CallOutcome<R>,
+        replies: &mut Replies<R>,
+    ) {
         if let Some(call) = self.transfers.remove(&id) {
             self.count -= 1;
             replies.push((call, outcome));
@@ -152,12 +157,12 @@ impl<Q> Waiting<Q> {
         replies: &mut Replies<R>,
     ) {
         let why = Failed::from(rejection);
-        self.transferred(id, Outcome::Failed(why), replies);
+        self.transferred(id, CallOutcome::Failed(why), replies);
         if let Some(read) = self.take_read(id) {
-            replies.push((read.call, Outcome::Failed(why)));
+            replies.push((read.call, CallOutcome::Failed(why)));
         }
         let outcome = match self.writes.get(&id).map(|write| write.place) {
-            Some(Place::Unsent) => Outcome::Failed(why),
+            Some(Place::Unsent) => CallOutcome::Failed(why),
             Some(Place::Forwarded) => self.in_doubt(Unknown::Refused(rejection)),
             Some(Place::OwnLog) | None => return,
         };
@@ -165,15 +170,20 @@ impl<Q> Waiting<Q> {
     }
 
     /// Returns the outcome for a write that may or may not take effect.
-    fn in_doubt<R>(&self, why: Unknown) -> Outcome<R> {
+    fn in_doubt<R>(&self, why: Unknown) -> CallOutcome<R> {
         if self.bugs.has(Bug::FailInDoubt) {
-            return Outcome::Failed(Failed::LeaderChanged);
+            return CallOutcome::Failed(Failed::LeaderChanged);
         }
-        Outcome::Unknown(why)
+        CallOutcome::Unknown(why)
     }
 
     /// Completes all calls that are waiting for the write with this ID.
-    pub(crate) fn settle<R: Clone>(&mut self, id: RequestId, outcome: &Outcome<R>, replies: &mut Replies<R>) {
+    pub(crate) fn settle<R: Clone>(
+        &mut self,
+        id: RequestId,
+        outcome: &CallOutcome<R>,
+        replies: &mut Replies<R>,
+    ) {
         if let Some(write) = self.writes.remove(&id) {
             self.count -= write.calls.len();
             replies.extend(write.calls.into_iter().map(|call| (call, outcome.clone())));
@@ -186,7 +196,7 @@ impl<Q> Waiting<Q> {
         if let Some((expected, id)) = self.placed.remove(&entry.id.index)
             && expected != entry.id
         {
-            self.settle(id, &Outcome::Failed(Failed::Overwritten), replies);
+            self.settle(id, &CallOutcome::Failed(Failed::Overwritten), replies);
         }
     }
 
@@ -225,8 +235,9 @@ impl<Q> Waiting<Q> {
         let unconfirmed: Vec<RequestId> =
             self.reads.iter().filter(|(_, read)| read.at.is_none()).map(|(id, _)| *id).collect();
         for id in unconfirmed {
-            replies
-                .extend(self.take_read(id).map(|read| (read.call, Outcome::Failed(Failed::LeaderChanged))));
+            replies.extend(
+                self.take_read(id).map(|read| (read.call, CallOutcome::Failed(Failed::LeaderChanged))),
+            );
         }
     }
 
@@ -240,12 +251,12 @@ impl<Q> Waiting<Q> {
             }
             self.deadlines.pop_front();
             if let Some(read) = self.take_read(id) {
-                replies.push((read.call, Outcome::Failed(Failed::ReadTimeout)));
+                replies.push((read.call, CallOutcome::Failed(Failed::ReadTimeout)));
             }
             // Check the write's own deadline, because the queued deadline may belong to an earlier attempt.
             let due = self.writes.get(&id).filter(|write| write.deadline <= now);
             let outcome = match due.map(|write| write.place) {
-                Some(Place::Unsent) => Outcome::Failed(Failed::NotSent),
+                Some(Place::Unsent) => CallOutcome::Failed(Failed::NotSent),
                 Some(_) => self.in_doubt(Unknown::Timeout),
                 None => continue,
             };
@@ -257,13 +268,13 @@ impl<Q> Waiting<Q> {
     /// outcome.
     pub(crate) fn abandon<R: Clone>(&mut self, replies: &mut Replies<R>) {
         for id in self.writes.keys().copied().collect::<Vec<_>>() {
-            self.settle(id, &Outcome::Unknown(Unknown::Halted), replies);
+            self.settle(id, &CallOutcome::Unknown(Unknown::Halted), replies);
         }
         for id in self.reads.keys().copied().collect::<Vec<_>>() {
-            replies.extend(self.take_read(id).map(|read| (read.call, Outcome::Failed(Failed::Halted))));
+            replies.extend(self.take_read(id).map(|read| (read.call, CallOutcome::Failed(Failed::Halted))));
         }
         for id in self.transfers.keys().copied().collect::<Vec<_>>() {
-            self.transferred(id, Outcome::Unknown(Unknown::Halted), replies);
+            self.transferred(id, CallOutcome::Unknown(Unknown::Halted), replies);
         }
     }
 
@@ -304,7 +315,7 @@ mod tests {
         for seq in 0..100 {
             let id = RequestId { seq, ..ID };
             waiting.add_write(id, CallId(seq), Mono(seq));
-            waiting.settle(id, &Outcome::Done(()), &mut replies);
+            waiting.settle(id, &CallOutcome::Done(()), &mut replies);
         }
         assert!(waiting.deadlines.len() <= 1, "{} deadlines are left over", waiting.deadlines.len());
     }
@@ -315,11 +326,11 @@ mod tests {
         let mut replies: Replies<()> = Vec::new();
         waiting.add_write(RequestId { seq: 9, ..ID }, CallId(9), Mono(50));
         waiting.add_write(ID, CallId(1), Mono(50));
-        waiting.settle(ID, &Outcome::Done(()), &mut replies);
+        waiting.settle(ID, &CallOutcome::Done(()), &mut replies);
         waiting.add_write(ID, CallId(2), Mono(90));
         replies.clear();
         waiting.expire(Mono(50), &mut replies);
-        assert_eq!(replies, [(CallId(9), Outcome::Failed(Failed::NotSent))]);
+        assert_eq!(replies, [(CallId(9), CallOutcome::Failed(Failed::NotSent))]);
         waiting.expire(Mono(90), &mut replies);
         assert_eq!(replies.len(), 2);
     }

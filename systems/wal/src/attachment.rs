@@ -20,7 +20,7 @@ use raft::machine::Attachment;
 
 use crate::deferred::Deferred;
 use crate::disk::{Disk, FileId, Ticket};
-use crate::error::Failure;
+use crate::error::DiskError;
 use crate::log::{Completion, Wal};
 use crate::sha256::Sha256;
 use crate::snapshot::{BLOCK, Source, extend_block_sums};
@@ -206,10 +206,11 @@ impl<D: Disk> Wal<D> {
     ///
     /// # Errors
     /// Fails if the file can't be created.
-    pub fn begin_attachment(&mut self, source: Source, number: u64) -> Result<(), Failure> {
+    pub fn begin_attachment(&mut self, source: Source, number: u64) -> Result<(), DiskError> {
         assert!(!self.files_attachment(source), "one draft of each kind at a time");
         let name = draft(source);
-        let file = self.disk.open(name).map_err(|error| Failure::new(format!("creating {name}"), &error))?;
+        let file =
+            self.disk.open(name).map_err(|error| DiskError::new(format!("creating {name}"), &error))?;
         let waiting = BTreeSet::from([self.disk.set_len(file, 0)]);
         let sums = Deferred::new(RunningSums::default(), RunningSums::add);
         let writing = Writing { number, file, length: 0, sums, synced: 0, waiting, whole: None };
@@ -347,7 +348,7 @@ impl<D: Disk> Wal<D> {
         let draft_file = self.attachments.writing.get_mut(&source)?;
         draft_file.waiting.remove(&ticket);
         if let Err(error) = result {
-            let failure = Failure::new(format!("writing {}", draft(source)), error);
+            let failure = DiskError::new(format!("writing {}", draft(source)), error);
             self.give_up_attachment(source);
             return Some(Completion::FilingGivenUp(source, failure));
         }

@@ -23,7 +23,7 @@ pub enum OpenError {
     Corrupt(#[from] Corrupt),
     /// The disk failed.
     #[error(transparent)]
-    Disk(#[from] Failure),
+    Disk(#[from] DiskError),
 }
 
 /// Corruption of data that the node may have acknowledged. The node fails to start, because voting or
@@ -107,7 +107,7 @@ pub fn is_for_lack_of_room(kind: io::ErrorKind) -> bool {
 /// A failed disk operation. It may have taken effect completely, in part or not at all.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{what}: {error}")]
-pub struct Failure {
+pub struct DiskError {
     /// A description of the failed operation, such as "creating taken.part".
     pub(crate) what: String,
     /// The operating system's error message.
@@ -116,9 +116,9 @@ pub struct Failure {
     pub(crate) kind: io::ErrorKind,
 }
 
-impl Failure {
-    pub(crate) fn new(what: impl Into<String>, error: &io::Error) -> Failure {
-        Failure { what: what.into(), error: error.to_string(), kind: error.kind() }
+impl DiskError {
+    pub(crate) fn new(what: impl Into<String>, error: &io::Error) -> DiskError {
+        DiskError { what: what.into(), error: error.to_string(), kind: error.kind() }
     }
 
     /// True if the disk is full or the user's quota is exceeded.

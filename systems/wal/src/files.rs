@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use crate::disk::{Disk, FileId};
-use crate::error::{Corrupt, Failure, OpenError, Reason};
+use crate::error::{Corrupt, DiskError, OpenError, Reason};
 use crate::hard::{self, Hard};
 use crate::identity::Identity;
 use crate::recovery;
@@ -14,8 +14,8 @@ pub(crate) fn corrupt(file: &str, reason: Reason) -> Corrupt {
     Corrupt { file: file.to_owned(), offset: 0, entry: None, reason }
 }
 
-fn exists<D: Disk>(disk: &D, name: &str) -> Result<bool, Failure> {
-    let names = disk.list().map_err(|error| Failure::new("listing the data directory", &error))?;
+fn exists<D: Disk>(disk: &D, name: &str) -> Result<bool, DiskError> {
+    let names = disk.list().map_err(|error| DiskError::new("listing the data directory", &error))?;
     Ok(names.iter().any(|there| there == name))
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn read_hard<D: Disk>(disk: &mut D) -> Result<(FileId, Hard, bool), O
 /// the next start still treats the directory as unused. Directory entries can reach the disk in any order, so
 /// the directory is synced both before and after the rename.
 pub(crate) fn create<D: Disk>(disk: &mut D, identity: &Identity) -> Result<(FileId, Hard, bool), OpenError> {
-    let making = |error| Failure::new("creating the data directory", &error);
+    let making = |error| DiskError::new("creating the data directory", &error);
     let names = disk.list().map_err(making)?;
     let has_log = names.iter().any(|name| SegmentNumber::from_file_name(name).is_some());
     let was_used = exists(disk, hard::FILE)? && {

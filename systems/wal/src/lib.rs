@@ -53,7 +53,7 @@ mod snapshot;
 
 pub use directory::{DataDirectoryError, DirectoryDisk, SyncTimes};
 pub use disk::{Disk, FileId, Ticket};
-pub use error::{Corrupt, Failure, OpenError, Reason, is_for_lack_of_room};
+pub use error::{Corrupt, DiskError, OpenError, Reason, is_for_lack_of_room};
 pub use group::Group;
 pub use hard::Mark;
 pub use hardware::Hardware;

@@ -29,7 +29,7 @@ use raft::{Bug, Bugs, Checkpoint, Entry, EntryId, HardState, Index, Term, codec}
 use crate::attachment::{self, Attachments};
 use crate::chains::Chains;
 use crate::disk::{Change, Disk, Edit, FileId, Ticket};
-use crate::error::{Failure, OpenError, Reason};
+use crate::error::{DiskError, OpenError, Reason};
 use crate::files::{corrupt, create, find_identity, read_hard};
 use crate::group::{Group, Run};
 use crate::hard::{self, Hard, Mark, Position};
@@ -88,17 +88,17 @@ pub enum Completion {
     /// This group (batch of log writes) and all earlier groups are durable.
     Durable(GroupNumber),
     /// A disk operation failed. The disk's contents are now unknown, so the node must stop.
-    Failed(Failure),
+    Failed(DiskError),
     /// All queued data of the snapshot from this source has been written, so the caller can add more.
     Written(Source),
     /// The snapshot from this source couldn't be written and was abandoned. The log is not affected.
-    GivenUp(Source, Failure),
+    GivenUp(Source, DiskError),
     /// The snapshot is durable, so the log entries that it covers are no longer needed.
     Snapshot(Source, Checkpoint),
     /// All queued data of the attachment from this source has been written, so the caller can add more.
     Filed(Source),
     /// The attachment from this source couldn't be written and was abandoned. The log is not affected.
-    FilingGivenUp(Source, Failure),
+    FilingGivenUp(Source, DiskError),
     /// The attachment with this number is durable.
     Attached(Source, u64, Attachment),
 }
@@ -125,7 +125,7 @@ pub struct Wal<D: Disk> {
     in_flight: Option<GroupNumber>,
     steps: VecDeque<Step>,
     waiting: BTreeMap<Ticket, String>,
-    failed: Option<Failure>,
+    failed: Option<DiskError>,
 }
 
 struct OpenSegment {
@@ -241,7 +241,7 @@ impl<D: Disk> Wal<D> {
         &mut self,
         (covered, obsolete): (Vec<SegmentNumber>, Vec<(String, Option<FileId>)>),
         base: EntryId,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), DiskError> {
         self.rewrite_end()?;
         if self.hard.state.term < base.term {
             // The node crashed after saving a snapshot, but before saving the snapshot's term. Adopt that
@@ -267,8 +267,8 @@ impl<D: Disk> Wal<D> {
     /// as clean. The next process can read them and its sync succeeds, but a power failure still loses them.
     /// Only the data before the persisted sync position ([`Mark`]) is known to be durable, so the rest of the
     /// log and the `hard` file are rewritten.
-    fn rewrite_end(&mut self) -> Result<(), Failure> {
-        let failed = |error| Failure::new("rewriting the end of the log", &error);
+    fn rewrite_end(&mut self) -> Result<(), DiskError> {
+        let failed = |error| DiskError::new("rewriting the end of the log", &error);
         let mark = self.hard.mark.synced;
         let mut parts = vec![(self.hard_file, 0, hard::LENGTH as u64)];
         for segment in self.segments.iter().filter(|segment| segment.number >= mark.segment) {
@@ -294,7 +294,7 @@ impl<D: Disk> Wal<D> {
     /// [`completed`](Wal::completed) returns the number again when the group is durable.
     ///
     /// The group must not be empty, and no other group may be in flight.
-    pub fn append(&mut self, group: Group) -> Result<GroupNumber, Failure> {
+    pub fn append(&mut self, group: Group) -> Result<GroupNumber, DiskError> {
         if let Some(failure) = &self.failed {
             return Err(failure.clone());
         }
@@ -338,7 +338,7 @@ impl<D: Disk> Wal<D> {
         if let Err(error) = result
             && !self.options.bugs.has(Bug::IgnoreFailedSync)
         {
-            return Some(self.fail(Failure::new(what, &error)));
+            return Some(self.fail(DiskError::new(what, &error)));
         }
         if self.waiting.is_empty() { self.advance() } else { None }
     }
@@ -372,7 +372,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Waits for pending writes, records that the whole log is synced, and returns the disk.
-    pub fn close(mut self) -> Result<D, Failure> {
+    pub fn close(mut self) -> Result<D, DiskError> {
         self.settle();
         self.idle();
         self.settle();
@@ -687,7 +687,7 @@ impl<D: Disk> Wal<D> {
         completion
     }
 
-    fn begin(&mut self, step: Step) -> Result<Option<Completion>, Failure> {
+    fn begin(&mut self, step: Step) -> Result<Option<Completion>, DiskError> {
         match step {
             Step::Hard(hard) => {
                 let write = self.disk.write_at(self.hard_file, hard.offset(), Bytes::from(hard.encode()));
@@ -718,7 +718,7 @@ impl<D: Disk> Wal<D> {
                 let file = self
                     .disk
                     .open(&name)
-                    .map_err(|error| Failure::new(format!("creating {name}"), &error))?;
+                    .map_err(|error| DiskError::new(format!("creating {name}"), &error))?;
                 let grow = self.disk.set_len(file, length);
                 let write = self.disk.write_at(file, 0, Bytes::from(header.encode()));
                 let sync = self.sync(file);
@@ -765,7 +765,7 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    fn fail(&mut self, failure: Failure) -> Completion {
+    fn fail(&mut self, failure: DiskError) -> Completion {
         self.failed = Some(failure.clone());
         self.steps.clear();
         Completion::Failed(failure)

@@ -32,7 +32,7 @@
 use raft::{Bug, Bugs, Checkpoint, Entry, EntryId, HardState, Index};
 
 use crate::disk::{Disk, FileId};
-use crate::error::{Corrupt, Failure, OpenError, Reason};
+use crate::error::{Corrupt, DiskError, OpenError, Reason};
 use crate::hard::{Mark, Position};
 use crate::log::GroupNumber;
 use crate::record;
@@ -170,11 +170,11 @@ fn count_covered<D: Disk>(
     disk: &mut D,
     numbers: &[SegmentNumber],
     (cluster, mark, base): ([u8; 16], Mark, EntryId),
-) -> Result<usize, Failure> {
+) -> Result<usize, DiskError> {
     let synced = numbers.partition_point(|&number| number <= mark.synced.segment);
     for place in (1..synced).rev() {
         let name = numbers[place].file_name();
-        let reading = |error| Failure::new(format!("reading {name}"), &error);
+        let reading = |error| DiskError::new(format!("reading {name}"), &error);
         let file = disk.open(&name).map_err(reading)?;
         let bytes = disk.read_at(file, 0, Header::LENGTH).map_err(reading);
         disk.close(file);
@@ -186,15 +186,15 @@ fn count_covered<D: Disk>(
     Ok(0)
 }
 
-fn segments_in<D: Disk>(disk: &D) -> Result<Vec<SegmentNumber>, Failure> {
-    let names = disk.list().map_err(|error| Failure::new("listing the data directory", &error))?;
+fn segments_in<D: Disk>(disk: &D) -> Result<Vec<SegmentNumber>, DiskError> {
+    let names = disk.list().map_err(|error| DiskError::new("listing the data directory", &error))?;
     let mut numbers: Vec<_> = names.iter().filter_map(|name| SegmentNumber::from_file_name(name)).collect();
     numbers.sort_unstable();
     Ok(numbers)
 }
 
 impl Segment {
-    fn read<D: Disk>(disk: &mut D, number: SegmentNumber) -> Result<Segment, Failure> {
+    fn read<D: Disk>(disk: &mut D, number: SegmentNumber) -> Result<Segment, DiskError> {
         let (file, bytes) = read_file(disk, &number.file_name())?;
         Ok(Segment { number, file, bytes })
     }
@@ -214,8 +214,8 @@ impl Segment {
 }
 
 /// Opens an existing file, and reads all of it.
-pub(crate) fn read_file<D: Disk>(disk: &mut D, name: &str) -> Result<(FileId, Vec<u8>), Failure> {
-    let reading = |error| Failure::new(format!("reading {name}"), &error);
+pub(crate) fn read_file<D: Disk>(disk: &mut D, name: &str) -> Result<(FileId, Vec<u8>), DiskError> {
+    let reading = |error| DiskError::new(format!("reading {name}"), &error);
     let file = disk.open(name).map_err(reading)?;
     let length = usize::try_from(disk.len(file).map_err(reading)?).unwrap_or(usize::MAX);
     let bytes = disk.read_at(file, 0, length).map_err(reading)?;

@@ -39,7 +39,7 @@ use bytes::{Buf, BufMut, Bytes};
 use raft::{Checkpoint, EntryId, codec};
 
 use crate::disk::{Disk, FileId, Ticket};
-use crate::error::{Corrupt, Failure, OpenError, Reason};
+use crate::error::{Corrupt, DiskError, OpenError, Reason};
 use crate::log::{Completion, Wal};
 
 /// The origin of a snapshot or attachment. The log can write one snapshot and one attachment per source
@@ -212,7 +212,7 @@ pub(crate) struct Found {
 /// Finds the snapshot files, and verifies the header and checksum of the latest snapshot. Doesn't modify the
 /// disk.
 pub(crate) fn find<D: Disk>(disk: &mut D, cluster: [u8; 16]) -> Result<Found, OpenError> {
-    let names = disk.list().map_err(|error| Failure::new("listing the data directory", &error))?;
+    let names = disk.list().map_err(|error| DiskError::new("listing the data directory", &error))?;
     let drafts = [Source::Taken, Source::Fetched].map(Source::draft);
     let mut ids: Vec<EntryId> = names.iter().filter_map(|name| from_file_name(name)).collect();
     ids.sort_unstable_by_key(|id| id.index);
@@ -226,7 +226,7 @@ pub(crate) fn find<D: Disk>(disk: &mut D, cluster: [u8; 16]) -> Result<Found, Op
 
 fn check<D: Disk>(disk: &mut D, cluster: [u8; 16], id: EntryId) -> Result<Stored, OpenError> {
     let name = file_name(id);
-    let reading = |error| Failure::new(format!("reading {name}"), &error);
+    let reading = |error| DiskError::new(format!("reading {name}"), &error);
     let corruption = |offset, reason| Corrupt { file: name.clone(), offset, entry: None, reason };
     let file = disk.open(&name).map_err(reading)?;
     let length = disk.len(file).map_err(reading)?;
@@ -279,10 +279,11 @@ impl<D: Disk> Wal<D> {
     ///
     /// # Errors
     /// The file cannot be created.
-    pub fn begin_draft(&mut self, source: Source, checkpoint: &Checkpoint) -> Result<(), Failure> {
+    pub fn begin_draft(&mut self, source: Source, checkpoint: &Checkpoint) -> Result<(), DiskError> {
         assert!(!self.drafts.contains_key(&source), "one draft of each kind at a time");
         let name = source.draft();
-        let file = self.disk.open(name).map_err(|error| Failure::new(format!("creating {name}"), &error))?;
+        let file =
+            self.disk.open(name).map_err(|error| DiskError::new(format!("creating {name}"), &error))?;
         let cleared = self.disk.set_len(file, 0);
         let header = header(self.cluster, checkpoint);
         let draft = Draft {
@@ -406,7 +407,7 @@ impl<D: Disk> Wal<D> {
         id: EntryId,
         offset: u64,
         length: usize,
-    ) -> Result<Option<(u64, Bytes)>, Failure> {
+    ) -> Result<Option<(u64, Bytes)>, DiskError> {
         let known = self.snapshots.iter_mut().find(|stored| stored.checkpoint.id == id);
         let Some(stored) = known.filter(|stored| !stored.damaged) else { return Ok(None) };
         let rest = usize::try_from(stored.length.saturating_sub(offset)).unwrap_or(usize::MAX);
@@ -414,7 +415,7 @@ impl<D: Disk> Wal<D> {
         let length = length.min(rest);
         let whole = (skip + length).next_multiple_of(BLOCK);
         let read = self.disk.read_at(stored.file, offset - skip as u64, whole);
-        let bytes = read.map_err(|error| Failure::new(format!("reading {}", file_name(id)), &error))?;
+        let bytes = read.map_err(|error| DiskError::new(format!("reading {}", file_name(id)), &error))?;
         let first = usize::try_from(offset / BLOCK as u64).unwrap_or(usize::MAX);
         let sums = stored.blocks.iter().skip(first).take(whole / BLOCK);
         let sound = sums.copied().eq(bytes.chunks(BLOCK).map(crc32c::crc32c));
@@ -467,7 +468,7 @@ impl<D: Disk> Wal<D> {
         let draft = self.drafts.get_mut(&source)?;
         draft.waiting.remove(&ticket);
         if let Err(error) = result {
-            let failure = Failure::new(format!("writing {}", source.draft()), error);
+            let failure = DiskError::new(format!("writing {}", source.draft()), error);
             self.give_up_draft(source);
             return Some(Completion::GivenUp(source, failure));
         }
@@ -513,7 +514,7 @@ pub struct Pieces<'a, D: Disk> {
 impl<D: Disk> Pieces<'_, D> {
     fn piece(&mut self, stored: &Stored) -> Result<Option<Bytes>, OpenError> {
         let name = file_name(stored.checkpoint.id);
-        let reading = |error| Failure::new(format!("reading {name}"), &error);
+        let reading = |error| DiskError::new(format!("reading {name}"), &error);
         let corruption =
             |offset| Corrupt { file: name.clone(), offset, entry: None, reason: Reason::Snapshot };
         let front = self.disk.read_at(stored.file, self.offset, 8).map_err(reading)?;

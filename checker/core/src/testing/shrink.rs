@@ -27,7 +27,7 @@ type Content = Option<u64>;
 
 /// The settings for generating a register history.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Settings {
+pub(crate) struct HistorySettings {
     pub(crate) ops: usize,
     pub(crate) clients: usize,
     /// The number of distinct values to write, or `None` to make every value unique.
@@ -45,7 +45,7 @@ struct Open {
     answer: Option<Ret>,
 }
 
-impl Settings {
+impl HistorySettings {
     /// Generates a linearizable history, and then corrupts one result.
     pub(crate) fn broken(self, seed: u64) -> History<Op, Ret> {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -250,9 +250,9 @@ fn witness(history: &History<Op, Ret>, mutant: Mutant) -> Option<Witness> {
 }
 
 /// Returns settings for a history that is small enough for brute force.
-pub(crate) fn small(seed: u64) -> Settings {
+pub(crate) fn small(seed: u64) -> HistorySettings {
     let mut rng = ChaCha8Rng::seed_from_u64(!seed);
-    Settings {
+    HistorySettings {
         ops: rng.random_range(3..=11),
         clients: rng.random_range(2..=5),
         values: [Some(2), Some(3), Some(4), None][rng.random_range(0..4)],
@@ -374,7 +374,7 @@ fn starting_from_the_initial_state_is_detected() {
 fn most_contradictions_need_at_most_six_ops() {
     let settings = |seed: u64| {
         let mut rng = ChaCha8Rng::seed_from_u64(!seed);
-        Settings {
+        HistorySettings {
             ops: rng.random_range(20..=200),
             clients: rng.random_range(3..=8),
             values: [Some(3), Some(5), None][(seed % 3) as usize],

@@ -62,7 +62,7 @@ thread_local! {
 }
 
 /// The result of a search.
-pub(crate) enum Outcome {
+pub(crate) enum SearchOutcome {
     /// An order of the transactions that satisfies the level, in the format that
     /// [`explains`](crate::replay::explains) expects.
     Order(Vec<Node>),
@@ -72,15 +72,15 @@ pub(crate) enum Outcome {
 
 /// Searches for an order of the transactions that satisfies `problem.level` and explains every read. The
 /// level must be at least read committed.
-pub(crate) fn search(problem: &Problem<'_>, meter: &mut Meter) -> Result<Outcome, Limit> {
+pub(crate) fn search(problem: &Problem<'_>, meter: &mut Meter) -> Result<SearchOutcome, Limit> {
     let paths = problem.level.paths();
     meter.reserve(2 * Order::size(problem.graph, paths) + BYTES_PER_WRITE * problem.accesses.writes.len())?;
     if let Some(order) = with_timely_writes(problem, meter) {
-        return Ok(Outcome::Order(order));
+        return Ok(SearchOutcome::Order(order));
     }
     match Order::new(problem.graph, paths, |_, _| true, |point| problem.due(point)) {
         Some(order) => complete(problem, &order, meter),
-        None => Ok(Outcome::Refuted(cycles::among(paths, problem.graph, problem.transactions))),
+        None => Ok(SearchOutcome::Refuted(cycles::among(paths, problem.graph, problem.transactions))),
     }
 }
 
@@ -102,13 +102,13 @@ fn with_timely_writes(problem: &Problem<'_>, meter: &mut Meter) -> Option<Vec<No
     let order = Order::new(problem.graph, level.in_real_time().paths(), is_kept, |point| problem.due(point))?;
     let steps = STEPS_WITH_TIMELY_WRITES * (problem.transactions.len() + accesses.reads.len()) as u64;
     match meter.share(steps, |meter| complete(problem, &order, meter)) {
-        Ok(Outcome::Order(order)) => Some(order),
-        Ok(Outcome::Refuted(_)) | Err(_) => None,
+        Ok(SearchOutcome::Order(order)) => Some(order),
+        Ok(SearchOutcome::Refuted(_)) | Err(_) => None,
     }
 }
 
 /// Repairs an order until it explains the history, or proves that no order does.
-fn complete(problem: &Problem<'_>, order: &Order, meter: &mut Meter) -> Result<Outcome, Limit> {
+fn complete(problem: &Problem<'_>, order: &Order, meter: &mut Meter) -> Result<SearchOutcome, Limit> {
     let mut hard_places: Vec<(Point, usize)> = Vec::new();
     #[cfg(test)]
     hard_places.extend(
@@ -143,10 +143,10 @@ fn attempt(
     hard_places: &[(Point, usize)],
     max_dead_ends: usize,
     meter: &mut Meter,
-) -> Result<ControlFlow<Outcome, Point>, Limit> {
+) -> Result<ControlFlow<SearchOutcome, Point>, Limit> {
     let mut search = Search { problem, order, facts: Facts::default(), sweep: Sweep::new(problem) };
     let refuted = |contradiction, facts: &Facts| {
-        Ok(ControlFlow::Break(Outcome::Refuted(proof::anomaly(&contradiction, facts, problem))))
+        Ok(ControlFlow::Break(SearchOutcome::Refuted(proof::anomaly(&contradiction, facts, problem))))
     };
     for &(center, radius) in hard_places {
         if let Some(contradiction) = search.saturate(center, radius, meter)? {
@@ -171,7 +171,7 @@ fn attempt(
         meter.tick(std::mem::take(&mut search.sweep.steps))?;
     }
     let nodes = search.order.points().iter().map(|point| problem.node(*point));
-    Ok(ControlFlow::Break(Outcome::Order(nodes.filter(|node| search.sweep.commits(*node)).collect())))
+    Ok(ControlFlow::Break(SearchOutcome::Order(nodes.filter(|node| search.sweep.commits(*node)).collect())))
 }
 
 /// The furthest position that a search has reached, and its count of dead ends at that time.

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use history::printable;
 use history::text::count;
-use report::Verdict;
+use report::RunVerdict;
 use report::exit::CliError;
 use runner::results::figures::median;
 
@@ -36,13 +36,13 @@ pub(super) struct RecordedHistory {
     /// The history's path, relative to the directory of `INDEX.tsv`.
     pub(crate) file: String,
     pub(crate) history: TypedHistory,
-    pub(crate) expected: Option<Verdict>,
+    pub(crate) expected: Option<RunVerdict>,
 }
 
 impl RecordedHistory {
     /// True if `verdict` contradicts the expected verdict. An unknown verdict never does.
-    pub(super) fn contradicts(&self, verdict: Verdict) -> bool {
-        self.expected.is_some_and(|expected| verdict != Verdict::Unknown && verdict != expected)
+    pub(super) fn contradicts(&self, verdict: RunVerdict) -> bool {
+        self.expected.is_some_and(|expected| verdict != RunVerdict::Unknown && verdict != expected)
     }
 }
 
@@ -69,8 +69,8 @@ pub(super) fn read(root: &Path, read_history: ReadHistory) -> Result<Vec<History
             continue;
         };
         let expected = match verdict {
-            "linearizable" => Some(Verdict::Valid),
-            "not-linearizable" => Some(Verdict::Invalid),
+            "linearizable" => Some(RunVerdict::Valid),
+            "not-linearizable" => Some(RunVerdict::Invalid),
             _ => None,
         };
         dir.files.push(RecordedHistory { file: file.to_owned(), history, expected });
@@ -99,7 +99,7 @@ pub(super) fn measure(dir: &HistoryDir, options: &Options) -> RowReport {
     let mut agree = 0_usize;
     for known in &dir.files {
         let checked = TimedCheck::of(&known.history, &options.bare());
-        let verdict = Verdict::from(&checked.verdict);
+        let verdict = RunVerdict::from(&checked.verdict);
         report.add(known.history.ops(), &checked.words());
         add_engines(&checked.verdict, &mut report.by);
         agree += usize::from(known.expected == Some(verdict));

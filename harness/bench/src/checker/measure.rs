@@ -202,7 +202,7 @@ fn evidence(histories: u64, ops: usize, options: &Options, report: &mut RowRepor
             sizes.push(float(needed as u64));
         }
     }
-    let broken = report.found(report::Verdict::Invalid);
+    let broken = report.found(report::RunVerdict::Invalid);
     report.notes.push(format!(
         "{broken} of {histories} are invalid; in the others, the changed result happens to be correct"
     ));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use checker::By;
-use report::Verdict;
+use report::RunVerdict;
 use serde::{Deserialize, Serialize};
 
 /// The results of one benchmark case.
@@ -50,7 +50,7 @@ impl RowReport {
     }
 
     /// The number of histories with this verdict.
-    pub(super) fn found(&self, verdict: Verdict) -> usize {
+    pub(super) fn found(&self, verdict: RunVerdict) -> usize {
         self.verdicts.get(verdict.word()).copied().unwrap_or(0)
     }
 

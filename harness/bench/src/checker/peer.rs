@@ -25,7 +25,7 @@ use std::str::FromStr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use report::Verdict;
+use report::RunVerdict;
 use report::exit::CliError;
 use runner::results::figures::median;
 use serde::Deserialize;
@@ -56,15 +56,15 @@ impl FromStr for Peer {
 /// The JSON result that the external checker prints for one history.
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 struct PeerResult {
-    verdict: Verdict,
+    verdict: RunVerdict,
     ms: f64,
 }
 
 /// The verdicts and times of our checker and the external checker for one history.
 #[derive(Clone, Debug)]
 pub(super) struct Compared {
-    pub(crate) ours: Verdict,
-    pub(crate) theirs: Verdict,
+    pub(crate) ours: RunVerdict,
+    pub(crate) theirs: RunVerdict,
     pub(crate) our_ms: f64,
     pub(crate) peer_ms: f64,
     /// The external checker's time divided by ours, as the median over all runs.
@@ -122,7 +122,7 @@ impl Peer {
                 theirs.push(self.ask(history, files, options.budget.time)?);
                 ours.push(TimedCheck::of(history, &one));
             }
-            if theirs.last().is_some_and(|response| response.verdict == Verdict::Unknown) {
+            if theirs.last().is_some_and(|response| response.verdict == RunVerdict::Unknown) {
                 break;
             }
         }
@@ -134,7 +134,7 @@ impl Peer {
             our_ms: of(&|our, _| our.ms),
             peer_ms: of(&|_, their| their.ms),
             ratio: of(&|our, their| their.ms / our.ms),
-            ours: Verdict::from(&ours.last().expect("at least one run").verdict),
+            ours: RunVerdict::from(&ours.last().expect("at least one run").verdict),
             theirs: theirs.pop().expect("at least one run").verdict,
         })
     }
@@ -164,7 +164,7 @@ impl Peer {
             if started.elapsed() > timeout {
                 child.kill().and_then(|()| child.wait()).map_err(describe)?;
                 return Ok(PeerResult {
-                    verdict: Verdict::Unknown,
+                    verdict: RunVerdict::Unknown,
                     ms: super::measure::milliseconds(started.elapsed()),
                 });
             }
@@ -205,7 +205,7 @@ mod tests {
     fn answer_has_a_verdict_and_a_time() {
         let peer: Peer = "other=/bin/other".parse().expect("a valid peer");
         let good = peer.parse("{\"verdict\": \"invalid\", \"ms\": 2, \"more\": true}\n");
-        assert_eq!(good, Ok(PeerResult { verdict: Verdict::Invalid, ms: 2.0 }));
+        assert_eq!(good, Ok(PeerResult { verdict: RunVerdict::Invalid, ms: 2.0 }));
         for wrong in [
             "",
             "yes",

@@ -3,7 +3,7 @@
 
 use checker::Why;
 use checker::generate::{Plan, Planted, Values, WrongValue};
-use report::Verdict;
+use report::RunVerdict;
 
 use super::typed_history::DataType;
 
@@ -47,10 +47,10 @@ pub(super) enum Expected {
 
 impl Expected {
     /// True if `verdict` is consistent with this expectation. An unknown verdict always is.
-    pub(super) fn allows(self, verdict: Verdict) -> bool {
+    pub(super) fn allows(self, verdict: RunVerdict) -> bool {
         match self {
-            Expected::Valid => verdict != Verdict::Invalid,
-            Expected::Invalid => verdict != Verdict::Valid,
+            Expected::Valid => verdict != RunVerdict::Invalid,
+            Expected::Invalid => verdict != RunVerdict::Valid,
             Expected::Either => true,
         }
     }
@@ -224,8 +224,8 @@ mod tests {
 
     #[test]
     fn only_the_opposite_verdict_is_wrong() {
-        assert!(Expected::Valid.allows(Verdict::Valid) && Expected::Valid.allows(Verdict::Unknown));
-        assert!(!Expected::Valid.allows(Verdict::Invalid) && !Expected::Invalid.allows(Verdict::Valid));
-        assert!(Expected::Either.allows(Verdict::Valid) && Expected::Either.allows(Verdict::Invalid));
+        assert!(Expected::Valid.allows(RunVerdict::Valid) && Expected::Valid.allows(RunVerdict::Unknown));
+        assert!(!Expected::Valid.allows(RunVerdict::Invalid) && !Expected::Invalid.allows(RunVerdict::Valid));
+        assert!(Expected::Either.allows(RunVerdict::Valid) && Expected::Either.allows(RunVerdict::Invalid));
     }
 }

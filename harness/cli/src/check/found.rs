@@ -47,8 +47,8 @@ pub(super) struct Findings {
 
 impl Findings {
     /// Returns the checker's verdict, or *unknown* if the check is inconclusive (see `unproven`).
-    pub(super) fn effective_verdict(&self) -> report::Verdict {
-        if self.unproven.is_some() { report::Verdict::Unknown } else { (&self.verdict).into() }
+    pub(super) fn effective_verdict(&self) -> report::RunVerdict {
+        if self.unproven.is_some() { report::RunVerdict::Unknown } else { (&self.verdict).into() }
     }
 
     /// Notes that `--online`, if given, had no effect because the history was checked as a whole.

@@ -91,9 +91,9 @@ pub(super) fn require_times(
 }
 
 /// Returns the verdict to report. A valid history with a caveat counts as unknown.
-fn effective_verdict(assessment: &Assessment) -> report::Verdict {
+fn effective_verdict(assessment: &Assessment) -> report::RunVerdict {
     let is_unchecked = matches!(assessment.verdict, Verdict::Valid { .. }) && assessment.caveat.is_some();
-    if is_unchecked { report::Verdict::Unknown } else { (&assessment.verdict).into() }
+    if is_unchecked { report::RunVerdict::Unknown } else { (&assessment.verdict).into() }
 }
 
 /// Returns a copy of the history with `change` applied to every timestamp.
@@ -133,7 +133,7 @@ pub(super) fn require_same_verdict<O: Operation>(
     // For a valid history, add the checker's first remark to the error, because it lists the durations that
     // the model assumed.
     let assumed =
-        assessment.remarks.first().filter(|_| effective_verdict(assessment) == report::Verdict::Valid);
+        assessment.remarks.first().filter(|_| effective_verdict(assessment) == report::RunVerdict::Valid);
     let notes = assumed.map(|remark| format!("; {remark}"));
     Err(source::file_error(
         path,

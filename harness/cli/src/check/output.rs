@@ -36,7 +36,7 @@ pub(super) struct Checked {
 
 impl Checked {
     /// Returns the verdict. For a run directory, the run's own findings count too.
-    pub(super) fn verdict(&self) -> report::Verdict {
+    pub(super) fn verdict(&self) -> report::RunVerdict {
         summary(&self.found, self.run.as_ref()).0
     }
 
@@ -67,10 +67,12 @@ impl Checked {
 pub(super) fn summary<'a>(
     found: &'a Findings,
     run: Option<&'a OriginalRun>,
-) -> (report::Verdict, Option<&'a str>) {
+) -> (report::RunVerdict, Option<&'a str>) {
     let history = found.effective_verdict();
     match run {
-        Some(run) if run.names_directory && run.has_own_verdict() && history != report::Verdict::Invalid => {
+        Some(run)
+            if run.names_directory && run.has_own_verdict() && history != report::RunVerdict::Invalid =>
+        {
             (run.record.verdict, run.record.reason.as_deref())
         }
         _ => (history, found.unproven.as_deref()),
@@ -79,7 +81,7 @@ pub(super) fn summary<'a>(
 
 /// Returns a note if the run failed for a reason outside its history, or if its verdict differs from the
 /// history's.
-fn run_note(run: &OriginalRun, history: report::Verdict) -> Option<String> {
+fn run_note(run: &OriginalRun, history: report::RunVerdict) -> Option<String> {
     let verdict = run.record.verdict;
     if !run.has_own_verdict() && verdict == history {
         return None;
@@ -95,7 +97,7 @@ pub(super) fn terminal_summary(name: &str, checked: &Checked) -> TerminalSummary
     let mut summary = TerminalSummary::new(verdict);
     let history = checked.found.effective_verdict();
     match (&checked.found.verdict, unproven) {
-        _ if history != report::Verdict::Invalid && has_own_verdict(checked) => {
+        _ if history != report::RunVerdict::Invalid && has_own_verdict(checked) => {
             explain_run(&mut summary, checked);
         }
         (_, Some(why)) => {

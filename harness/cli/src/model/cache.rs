@@ -2,7 +2,7 @@
 
 use itertools::Itertools as _;
 use model::cache_model::{self, Ask, CI, CacheModel, DEEP, Profile};
-use model::{Figures, Limits, Step, Verdict};
+use model::{Figures, Limits, SearchVerdict, Step};
 use report::bugs;
 use report::exit::CliError;
 use report::flags::unknown;
@@ -52,7 +52,7 @@ impl Core for Request {
         let model = CacheModel::new(profile, raft::Bugs::of(self.bugs.iter().copied()));
         let (verdict, figures, took) = model::check_model(&model, limits, progress);
         let counterexample = match &verdict {
-            Verdict::Invalid { failure, path } => {
+            SearchVerdict::Invalid { failure, path } => {
                 let setup: Vec<String> = profile.setup.lines().map(|line| line.trim().to_owned()).collect();
                 let explained = |step: &cache_model::Step| Step {
                     command: step.to_string(),

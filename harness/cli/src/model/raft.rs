@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, TcpListener};
 
-use model::{Bounds, Explorer, Figures, Limits, Profile, RaftModel, Verdict};
+use model::{Bounds, Explorer, Figures, Limits, Profile, RaftModel, SearchVerdict};
 use report::exit::{CliError, Exit};
 use report::flags::unknown;
 use report::{bugs, render};
@@ -69,7 +69,7 @@ impl Core for Request {
         let report =
             model::check(self.profiles[index], raft::Bugs::of(self.bugs.iter().copied()), limits, progress);
         let counterexample = match &report.verdict {
-            Verdict::Invalid { failure, path } => Some(table::Counterexample {
+            SearchVerdict::Invalid { failure, path } => Some(table::Counterexample {
                 profile: report.profile.name,
                 property: failure.property(),
                 message: failure.to_string(),

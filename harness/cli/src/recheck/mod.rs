@@ -17,7 +17,7 @@ use report::flags::{LONGEST, seconds, writable_directory};
 use report::formats::TestCase;
 use report::recheck::{Recheck, Variations};
 use report::signals::is_interrupted;
-use report::{Board, RunDirectory, SavedEngine, TerminalSummary, Verdict, render, stamp, threads};
+use report::{Board, RunDirectory, RunVerdict, SavedEngine, TerminalSummary, render, stamp, threads};
 use runner::Password;
 use serde_json::{Value, json};
 
@@ -149,11 +149,11 @@ fn conclude(args: &RecheckArgs, mut results: Results) -> Result<Exit, CliError> 
     if let [(_, Err(_))] = results[..] {
         return results.remove(0).1.map(|_| Exit::Unknown);
     }
-    let verdicts: Vec<Verdict> =
+    let verdicts: Vec<RunVerdict> =
         results.iter().map(|(name, result)| test_case(name, result).verdict).collect();
     let with_verdict = |wanted| verdicts.iter().filter(|verdict| **verdict == wanted).count();
-    let mut worst_first = [Verdict::Invalid, Verdict::Unknown].into_iter();
-    let verdict = worst_first.find(|verdict| with_verdict(*verdict) > 0).unwrap_or(Verdict::Valid);
+    let mut worst_first = [RunVerdict::Invalid, RunVerdict::Unknown].into_iter();
+    let verdict = worst_first.find(|verdict| with_verdict(*verdict) > 0).unwrap_or(RunVerdict::Valid);
 
     let output = &args.destination.output;
     if output.json {
@@ -166,14 +166,14 @@ fn conclude(args: &RecheckArgs, mut results: Results) -> Result<Exit, CliError> 
                 Ok(recheck) if results.len() == 1 => recheck.add_to(&mut summary, ""),
                 Ok(recheck) => recheck.add_to(&mut summary, &format!("{name}: ")),
                 Err(error) => {
-                    summary.section(Verdict::Unknown, format_args!("{name}: not rechecked"));
+                    summary.section(RunVerdict::Unknown, format_args!("{name}: not rechecked"));
                     summary.field("error", error.why());
                 }
             }
         }
         if results.len() > 1 {
             let [fixed, failing, unknown] =
-                [Verdict::Valid, Verdict::Invalid, Verdict::Unknown].map(with_verdict);
+                [RunVerdict::Valid, RunVerdict::Invalid, RunVerdict::Unknown].map(with_verdict);
             let findings = count(results.len(), "finding");
             summary.section(
                 verdict,
@@ -198,7 +198,7 @@ fn test_case(name: &str, result: &Result<Recheck, CliError>) -> TestCase {
 fn object(name: &str, result: &Result<Recheck, CliError>) -> Value {
     let mut object = match result {
         Ok(recheck) => recheck.object(),
-        Err(error) => json!({ "verdict": Verdict::Unknown, "status": "error", "reason": error.why() }),
+        Err(error) => json!({ "verdict": RunVerdict::Unknown, "status": "error", "reason": error.why() }),
     };
     object["path"] = name.into();
     object

@@ -216,7 +216,7 @@ mod tests {
         run.program.version = Some(forged());
         run.figures.ops.fail = 1;
         run.figures.reasons = vec![(forged(), 1)];
-        let mut record = report::RunRecord::new(report::SavedEngine::Run, 0, report::Verdict::Invalid);
+        let mut record = report::RunRecord::new(report::SavedEngine::Run, 0, report::RunVerdict::Invalid);
         record.faults.push_mut(crate::conditions::tests::injected("kill", 1)).description = Some(forged());
         record.add_finding(report::Finding::new(report::Kind::History, forged(), forged().repeat(1000)));
         let text = details(&record.with_details(run));

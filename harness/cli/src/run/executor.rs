@@ -10,7 +10,7 @@ use runner::{Plan, Progress};
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-use super::{Failure, Finished, to_cli_error, virtual_time};
+use super::{Finished, RunError, to_cli_error, virtual_time};
 use crate::case::Case;
 use crate::logging::log_warnings;
 use crate::plan::{Job, resolve};
@@ -62,14 +62,18 @@ impl Executor {
     }
 
     /// Executes one run.
-    pub(crate) fn execute(&self, plan: &Plan, progress: Arc<dyn Progress>) -> Result<Finished, Failure> {
+    pub(crate) fn execute(&self, plan: &Plan, progress: Arc<dyn Progress>) -> Result<Finished, RunError> {
         if plan.place.has_own_machine() {
             return virtual_time::execute(self, plan);
         }
         self.execute_here(plan, progress)
     }
 
-    pub(super) fn execute_here(&self, plan: &Plan, progress: Arc<dyn Progress>) -> Result<Finished, Failure> {
+    pub(super) fn execute_here(
+        &self,
+        plan: &Plan,
+        progress: Arc<dyn Progress>,
+    ) -> Result<Finished, RunError> {
         let run = runner::execute(plan, progress, self.cancel.clone());
         match self.runtime.block_on(run) {
             Ok(record) => Ok(Finished::from_record(self, plan, record)),
@@ -79,7 +83,7 @@ impl Executor {
                     error.run_directory().map(|directory| finished.save_in(directory)).transpose()?;
                     Ok(finished)
                 }
-                _ => Err(Failure::from_error(&error)),
+                _ => Err(RunError::from_error(&error)),
             },
         }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use report::exit::{CliError, Exit};
 use report::formats::TestCase;
 use report::render::Lines;
-use report::{Finding, Outcome, RunDirectory, Verdict};
+use report::{Finding, RunDirectory, RunOutcome, RunVerdict};
 use runner::results::VirtualTime;
 use runner::{Error, Observed, Plan, RealRun};
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ use super::{Executor, describe, series, trial};
 pub(crate) struct Finished {
     pub(super) record: RealRun,
     /// The run's contribution to the totals of a series of seeds.
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: RunOutcome,
     /// The details for `--verbose`.
     pub(super) text: String,
     /// True if the system passed `--check`. With that flag, `text` holds its report.
@@ -30,7 +30,7 @@ pub(crate) struct Finished {
 
 /// Why the harness could not execute a run.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Failure {
+pub(crate) struct RunError {
     pub(crate) why: String,
     pub(crate) is_users: bool,
     /// True if the error came from the system under test, for example because it failed to start.
@@ -73,14 +73,14 @@ impl Finished {
     }
 
     /// Writes the record of a run [without a history](Finished::without_history) into its directory.
-    pub(super) fn save_in(&mut self, directory: &Path) -> Result<(), Failure> {
+    pub(super) fn save_in(&mut self, directory: &Path) -> Result<(), RunError> {
         self.record.directory = Some(directory.to_owned());
         self.outcome.directory = Some(directory.to_owned());
         let written = RunDirectory::open(directory).and_then(|directory| self.record.save(&directory));
-        written.map_err(|error| Failure::new(error, false))
+        written.map_err(|error| RunError::new(error, false))
     }
 
-    pub(crate) fn verdict(&self) -> Verdict {
+    pub(crate) fn verdict(&self) -> RunVerdict {
         self.record.verdict
     }
 
@@ -100,16 +100,16 @@ impl Finished {
     }
 }
 
-impl Failure {
-    pub(crate) fn new(why: impl Display, is_users: bool) -> Failure {
-        Failure { why: why.to_string(), is_users, is_of_system: false, is_rejected_setting: false }
+impl RunError {
+    pub(crate) fn new(why: impl Display, is_users: bool) -> RunError {
+        RunError { why: why.to_string(), is_users, is_of_system: false, is_rejected_setting: false }
     }
 
-    pub(super) fn from_error(error: &Error) -> Failure {
-        Failure {
+    pub(super) fn from_error(error: &Error) -> RunError {
+        RunError {
             is_of_system: matches!(error, Error::UserSystem(_)),
             is_rejected_setting: error.is_rejected_setting(),
-            ..Failure::new(error, error.is_users())
+            ..RunError::new(error, error.is_users())
         }
     }
 

@@ -10,7 +10,7 @@ use report::exit::{CliError, Exit};
 use report::render::{self, Lines};
 use report::series::{Definition, Engine, Inputs, Part, Series};
 use report::words::quote;
-use report::{Outcome, Output, Rule, Totals, Verdict};
+use report::{Output, Rule, RunOutcome, RunVerdict, Totals};
 use runner::{Plan, RealRun};
 use serde_json::json;
 
@@ -78,9 +78,9 @@ pub(super) fn run(
 }
 
 /// Returns the line to print after each run of a series, such as `seed 2: invalid: stale read of k0`.
-fn line(outcome: &Outcome) -> String {
+fn line(outcome: &RunOutcome) -> String {
     let result = match &outcome.finding {
-        None => Verdict::Valid.to_string(),
+        None => RunVerdict::Valid.to_string(),
         Some(finding) => format!("{}: {}", finding.verdict(), finding.synopsis().headline),
     };
     // Only a run in virtual time has a checksum.
@@ -108,15 +108,15 @@ impl Engine for Processes<'_> {
         self.executor.execute_with_progress(&self.executor.job.plan_for(seed, out)?)
     }
 
-    fn outcome(&self, _: u64, finished: &Finished) -> Option<Outcome> {
+    fn outcome(&self, _: u64, finished: &Finished) -> Option<RunOutcome> {
         // Leave an interrupted run out of the series' totals, unless it is invalid.
-        let counts = !self.executor.cancel.is_cancelled() || finished.verdict() == Verdict::Invalid;
+        let counts = !self.executor.cancel.is_cancelled() || finished.verdict() == RunVerdict::Invalid;
         counts.then(|| finished.outcome.clone())
     }
 }
 
 /// Returns a run's outcome, with the additional counters and notes that the summary of a series shows.
-pub(super) fn outcome(plan: &Plan, record: &RealRun) -> Outcome {
+pub(super) fn outcome(plan: &Plan, record: &RealRun) -> RunOutcome {
     let observed = &record.details;
     let mut outcome = runner::results::outcome(record);
     outcome.requested_faults = requested_faults(plan);

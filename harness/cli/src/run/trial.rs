@@ -11,7 +11,7 @@ use std::path::Path;
 
 use history::printable;
 use history::text::count;
-use report::Verdict;
+use report::RunVerdict;
 use report::exit::Exit;
 use runner::{Plan, RealRun};
 use serde_json::Value;
@@ -71,7 +71,7 @@ pub(super) fn conclusion(plan: &Plan, record: &RealRun, works: bool) -> String {
     let can = if works { "can" } else { "cannot" };
     let line = format!("{} {can} be tested with {}", plan.source(), plan.workload);
     match &record.reason {
-        Some(reason) if !works && record.verdict == Verdict::Unknown => {
+        Some(reason) if !works && record.verdict == RunVerdict::Unknown => {
             format!("{line}: {}", printable(reason))
         }
         _ => line,

@@ -28,7 +28,7 @@ use runner::results::VirtualTime;
 use runner::virtual_time::{FILES, Machine, programs, start_afresh};
 use serde::{Deserialize, Serialize};
 
-use super::{Executor, Failure, Finished, executor};
+use super::{Executor, Finished, RunError, executor};
 use crate::args::KeepArg;
 use crate::case::{self, Case, Environment, Variables, variables_for_run};
 use crate::plan::Job;
@@ -53,7 +53,7 @@ type Ended = Result<(Finished, Vec<PathBuf>), String>;
 
 /// Executes a run in virtual time. To verify that the run is reproducible, executes it a second time in two
 /// cases: when `--check` was given, and when the run found a bug and the job has `repeats_failures` set.
-pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Failure> {
+pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, RunError> {
     reject_hidden_paths(plan)?;
     let case = executor.case_of(plan);
     let job = Job {
@@ -121,7 +121,7 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
 
 /// Rejects paths under [`FILES`]. The tracer replaces that directory with a private one, which hides any
 /// files that the user has there.
-fn reject_hidden_paths(plan: &Plan) -> Result<(), Failure> {
+fn reject_hidden_paths(plan: &Plan) -> Result<(), RunError> {
     let paths = [Path::new("."), &plan.output.directory, Path::new(plan.source())]
         .into_iter()
         .chain(plan.nodes.bin.as_deref());
@@ -129,18 +129,18 @@ fn reject_hidden_paths(plan: &Plan) -> Result<(), Failure> {
         Some(path) => {
             let why =
                 format!("--virtual-time cannot use {}, since it has a {FILES} of its own", path.display());
-            Err(Failure::new(why, true))
+            Err(RunError::new(why, true))
         }
         None => Ok(()),
     }
 }
 
-fn internal_error(why: impl std::fmt::Display) -> Failure {
-    Failure::new(format_args!("virtual time: {why}"), false)
+fn internal_error(why: impl std::fmt::Display) -> RunError {
+    RunError::new(format_args!("virtual time: {why}"), false)
 }
 
 /// Starts a new tracer process to execute the request, and waits for the result.
-fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Result<Ended, Failure> {
+fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Result<Ended, RunError> {
     let mut output = tempfile::tempfile().map_err(internal_error)?;
     let mut command = Command::new("/proc/self/exe");
     command.arg0("harness").arg(MACHINE).env_clear().envs(variables(executor));
@@ -168,7 +168,7 @@ fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Res
     output.rewind().and_then(|()| output.read_to_string(&mut text)).map_err(internal_error)?;
     // The child process prints its result as JSON. Missing output is an error, unless the user interrupted
     // the run.
-    match serde_json::from_str::<Result<Ended, Failure>>(&text) {
+    match serde_json::from_str::<Result<Ended, RunError>>(&text) {
         Ok(ended) => ended,
         Err(_) if executor.cancel.is_cancelled() => Ok(Err("it was interrupted".to_owned())),
         Err(_) => Err(internal_error("the run has ended without a result")),
@@ -190,13 +190,13 @@ type Repetition = Result<(), String>;
 
 /// Runs the request again, and compares the new output files with the first run's files in `directory`. The
 /// new files are kept only if they differ.
-fn repeat(executor: &Executor, request: &Request, directory: &RunDirectory) -> Result<Repetition, Failure> {
+fn repeat(executor: &Executor, request: &Request, directory: &RunDirectory) -> Result<Repetition, RunError> {
     let out = directory.file("second-run");
     let machine = request.machine.rescuing_to(out.clone());
     let again =
         Request { machine, job: Job { out: out.clone(), keep: KeepArg::Never, ..request.job.clone() } };
     let second = match start_machine(executor, &again, Stdio::null())? {
-        Ok((Finished { outcome: report::Outcome { directory: Some(directory), .. }, .. }, _)) => directory,
+        Ok((Finished { outcome: report::RunOutcome { directory: Some(directory), .. }, .. }, _)) => directory,
         Ok((second, _)) => return Ok(Err(second.record.reason.unwrap_or_default())),
         Err(why) => return Ok(Err(format!("it did not end: {why}"))),
     };
@@ -262,7 +262,7 @@ fn describe(
     }
 
     // Append the result of the second run to the description of each finding.
-    let report::Outcome { finding, other_findings, .. } = &mut finished.outcome;
+    let report::RunOutcome { finding, other_findings, .. } = &mut finished.outcome;
     for finding in finding.iter_mut().chain(other_findings) {
         finding.sentence.extend(sentence.iter().map(|sentence| format!("; {sentence}")));
     }
@@ -299,19 +299,19 @@ pub(crate) fn helper(words: &[String]) -> Option<Exit> {
 
 /// Reads the request from standard input. Also returns the raw line, so that the tracer can forward it to the
 /// traced process.
-fn read_request() -> Result<(Request, String), Failure> {
+fn read_request() -> Result<(Request, String), RunError> {
     let mut line = String::new();
     io::stdin().read_line(&mut line).map_err(internal_error)?;
     Ok((serde_json::from_str(&line).map_err(internal_error)?, line))
 }
 
-fn run_machine() -> Result<Option<String>, Failure> {
+fn run_machine() -> Result<Option<String>, RunError> {
     let (request, line) = read_request()?;
     request.machine.run(&[TRACED.to_owned()], line.as_bytes()).map_err(internal_error)
 }
 
-fn run_traced(job: Job) -> Result<Ended, Failure> {
-    let failure = |error: CliError| Failure::new(error.why(), error.is_usage());
+fn run_traced(job: Job) -> Result<Ended, RunError> {
+    let failure = |error: CliError| RunError::new(error.why(), error.is_usage());
     let Executor { runtime, cancel, job } = Executor::prepare(job).map_err(failure)?;
     drop(runtime);
     // Validating a plan runs the commands in `needs`, which use up process IDs. The history records the IDs

@@ -9,7 +9,7 @@ use history::text::count;
 use report::exit::{CliError, Exit};
 use report::past_runs::{PastRun, RunKind, format_size};
 use report::render::{self, Lines};
-use report::{RunDirectory, Verdict};
+use report::{RunDirectory, RunVerdict};
 use serde_json::{Value, json};
 
 use super::open::{INDEX, is_own_index, write_index};
@@ -48,7 +48,7 @@ pub(crate) struct CleanArgs {
 
 /// The result of cleaning.
 #[derive(Default)]
-struct Outcome<'a> {
+struct CleanOutcome<'a> {
     removed: Vec<&'a PastRun>,
     /// The runs that are damaged, protected or could not be deleted, with the reasons.
     skipped: Vec<(&'a PastRun, String)>,
@@ -62,9 +62,9 @@ pub(crate) fn clean(args: &CleanArgs) -> Result<Exit, CliError> {
     let runs = args.directory.scan()?;
     let cutoff = args.older_than.map(|age| SystemTime::now().checked_sub(age).unwrap_or(UNIX_EPOCH));
 
-    let mut outcome = Outcome::default();
+    let mut outcome = CleanOutcome::default();
     for run in runs.iter().filter(|run| cutoff.is_none_or(|cutoff| run.started_before(cutoff))) {
-        let is_selected = args.all || run.verdict == Some(Verdict::Valid);
+        let is_selected = args.all || run.verdict == Some(RunVerdict::Valid);
         if !is_selected && !run.is_running {
             outcome.failures_kept += 1;
             if run.is_damaged {
@@ -136,7 +136,7 @@ fn update_references(directory: &OutputDirectory, removed: &[&PastRun]) -> Resul
     Ok(())
 }
 
-impl Outcome<'_> {
+impl CleanOutcome<'_> {
     fn to_text(&self, is_dry_run: bool) -> String {
         let (verb, sentence) =
             if is_dry_run { ("would delete", "Would delete") } else { ("deleted", "Deleted") };

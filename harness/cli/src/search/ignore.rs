@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use report::words::quote;
-use report::{Finding, Outcome, Verdict};
+use report::{Finding, RunOutcome, RunVerdict};
 
 use super::process::discount;
 
@@ -20,8 +20,8 @@ impl IgnoreList {
     }
 
     /// Makes the matching violations of a run inconclusive.
-    pub(super) fn apply(&self, outcome: &mut Outcome) {
-        for finding in outcome.findings().filter(|finding| finding.verdict() == Verdict::Invalid) {
+    pub(super) fn apply(&self, outcome: &mut RunOutcome) {
+        for finding in outcome.findings().filter(|finding| finding.verdict() == RunVerdict::Invalid) {
             for (pattern, is_used) in &self.0 {
                 is_used.fetch_or(finding.matches(pattern), Ordering::Relaxed);
             }
@@ -47,7 +47,7 @@ mod tests {
     #[test]
     fn only_unused_patterns_get_a_warning() {
         let ignored = IgnoreList::new(&["lost", "write", "lsot"].map(str::to_owned));
-        let mut outcome = Outcome::default();
+        let mut outcome = RunOutcome::default();
         outcome.set_findings([Finding::new(Kind::History, "lost write", "")]);
         ignored.apply(&mut outcome);
         assert_eq!(outcome.finding.unwrap().severity(), report::Severity::Inconclusive);

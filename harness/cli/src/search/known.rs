@@ -10,7 +10,7 @@ use itertools::Itertools as _;
 use report::exit::CliError;
 use report::recheck::SavedFinding;
 use report::words::{program, quote};
-use report::{Finding, Kind, Naming, Outcome, RunDirectory, RunRecord, SavedEngine, Severity, Verdict};
+use report::{Finding, Kind, Naming, RunDirectory, RunOutcome, RunRecord, RunVerdict, SavedEngine, Severity};
 
 use super::further_faults::{without_damage, without_known_faults};
 use super::process::Ended;
@@ -41,7 +41,7 @@ struct KnownFinding {
 /// The result of repeating a run without the faults that trigger the known findings.
 enum Repetition {
     Passed,
-    Failed(Box<(Case, Outcome)>),
+    Failed(Box<(Case, RunOutcome)>),
     Undecided,
     Interrupted,
 }
@@ -101,7 +101,7 @@ impl KnownFindings {
     }
 
     /// Returns the saved findings that match a finding of this run.
-    fn matches(&self, case: &Case, outcome: &Outcome) -> Result<Vec<&KnownFinding>, CliError> {
+    fn matches(&self, case: &Case, outcome: &RunOutcome) -> Result<Vec<&KnownFinding>, CliError> {
         self.matches_by(case, outcome, Identity::matches)
     }
 
@@ -109,7 +109,7 @@ impl KnownFindings {
     fn matches_by(
         &self,
         case: &Case,
-        outcome: &Outcome,
+        outcome: &RunOutcome,
         is_same_system: fn(&Identity, &Identity) -> bool,
     ) -> Result<Vec<&KnownFinding>, CliError> {
         let is_explained =
@@ -136,7 +136,7 @@ impl KnownFindings {
     fn matches_with_any_settings(
         &self,
         case: &Case,
-        outcome: &mut Outcome,
+        outcome: &mut RunOutcome,
         run: &dyn Fn(&Case) -> Result<Ended, CliError>,
     ) -> Result<Vec<&KnownFinding>, CliError> {
         let mut matches = self.matches(case, outcome)?;
@@ -163,7 +163,7 @@ impl KnownFindings {
         &self,
         known: &KnownFinding,
         case: &Case,
-        outcome: &Outcome,
+        outcome: &RunOutcome,
         run: &dyn Fn(&Case) -> Result<Ended, CliError>,
     ) -> Result<Option<bool>, CliError> {
         let mut case = match record_of(outcome)? {
@@ -197,7 +197,7 @@ impl KnownFindings {
         &self,
         seed: u64,
         case: &mut Case,
-        outcome: &mut Outcome,
+        outcome: &mut RunOutcome,
         run: &dyn Fn(&Case) -> Result<Ended, CliError>,
     ) -> Result<(), CliError> {
         // Strip a suffix such as "(after a flipped bit)" from findings that also occur without that damage,
@@ -215,7 +215,7 @@ impl KnownFindings {
                 matches.iter().map(|known| &known.saved).filter(|saved| saved.name == name).collect_vec();
             let Some(record) = record_of(outcome)? else { break };
             let Some(rest) = without_known_faults(case, &record, &saved)? else { continue };
-            let has_recurred = |run: &Outcome| {
+            let has_recurred = |run: &RunOutcome| {
                 run.findings().any(|finding| {
                     saved
                         .iter()
@@ -263,7 +263,7 @@ impl KnownFindings {
     fn known_without_damage(
         &self,
         case: &Case,
-        outcome: &Outcome,
+        outcome: &RunOutcome,
         run: &dyn Fn(&Case) -> Result<Ended, CliError>,
     ) -> Result<Vec<Finding>, CliError> {
         let is_saved = |finding: &Finding| self.0.iter().any(|known| known.saved.explains(finding, outcome));
@@ -324,7 +324,7 @@ impl KnownFindings {
     }
 
     /// Records the matches as known, and removes their findings from the outcome.
-    fn move_out(&self, matches: &[&KnownFinding], seed: u64, outcome: &mut Outcome) {
+    fn move_out(&self, matches: &[&KnownFinding], seed: u64, outcome: &mut RunOutcome) {
         // Iterate in reverse, so that a saved run with several findings is listed under the name of its
         // first.
         for KnownFinding { path, saved, .. } in self.0.iter().rev() {
@@ -345,7 +345,7 @@ impl KnownFindings {
         });
         if !known.is_empty() {
             new.retain(|finding| {
-                finding.verdict() == Verdict::Invalid
+                finding.verdict() == RunVerdict::Invalid
                     || (finding.severity() == Severity::Undecided && !has_outage)
             });
         }
@@ -373,7 +373,7 @@ fn unreduced_error(directory: &Path, saved: &SavedFinding) -> CliError {
     ))
 }
 
-fn mark_interrupted(outcome: &mut Outcome) {
+fn mark_interrupted(outcome: &mut RunOutcome) {
     outcome.set_findings([Finding::new(Kind::Inconclusive, "interrupted", "the run was interrupted")]);
 }
 
@@ -388,8 +388,10 @@ fn is_matched(finding: &Finding, matches: &[&KnownFinding]) -> bool {
     matches.iter().any(|known| known.saved.names(finding))
 }
 
-fn has_new_bug(outcome: &Outcome, matches: &[&KnownFinding]) -> bool {
-    outcome.findings().any(|finding| finding.verdict() == Verdict::Invalid && !is_matched(finding, matches))
+fn has_new_bug(outcome: &RunOutcome, matches: &[&KnownFinding]) -> bool {
+    outcome
+        .findings()
+        .any(|finding| finding.verdict() == RunVerdict::Invalid && !is_matched(finding, matches))
 }
 
 #[cfg(test)]

@@ -222,7 +222,7 @@ fn announcement(mix: &Mix, budget: Duration, seeds: &Range<u64>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use report::{Outcome, Totals, Verdict};
+    use report::{RunOutcome, RunVerdict, Totals};
 
     use super::runs::with_listed_faults;
     use super::*;
@@ -236,14 +236,14 @@ mod tests {
             let rule = rule_for(&mix);
             let mut totals = Totals::default();
             for _ in 0..MIN_VALID_RUNS {
-                let mut outcome = Outcome::default();
+                let mut outcome = RunOutcome::default();
                 outcome.requested_faults.insert("kill".to_owned());
                 outcome.coverage.add_faults("kill", 1);
                 totals.add(rule.count(with_listed_faults(&outcome, &mix)));
             }
             Rule::verdict(&totals, &rule.doubts(&totals, true))
         };
-        assert_eq!(verdict("kill,pause"), Verdict::Unknown);
-        assert_eq!(["kill", "all", "none"].map(verdict), [Verdict::Valid; 3]);
+        assert_eq!(verdict("kill,pause"), RunVerdict::Unknown);
+        assert_eq!(["kill", "all", "none"].map(verdict), [RunVerdict::Valid; 3]);
     }
 }

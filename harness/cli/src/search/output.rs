@@ -6,7 +6,7 @@ use std::path::Path;
 
 use report::exit::CliError;
 use report::series::Summary;
-use report::{Example, Group, Known, Output, Verdict, render};
+use report::{Example, Group, Known, Output, RunVerdict, render};
 use serde_json::{Value, json};
 
 use super::calibration::Calibration;
@@ -66,14 +66,14 @@ pub(super) fn print_text(
     }
     // Tell the user if a valid search never saw a failover. This is only a note, because a search of a system
     // that is required to fail over would be unknown instead of valid.
-    if summary.verdict() == Verdict::Valid && summary.totals().lacks_failover() {
+    if summary.verdict() == RunVerdict::Valid && summary.totals().lacks_failover() {
         terminal.field("note", "faults hit the leader, but no other node took over while they lasted");
     }
     // If the search found no bug, say when it last covered something new, so that the user can judge whether
     // it ran long enough.
-    if summary.verdict() != Verdict::Invalid && novelty.last_new_run > 0 {
+    if summary.verdict() != RunVerdict::Invalid && novelty.last_new_run > 0 {
         let _ = writeln!(details, "{novelty}");
-        if summary.verdict() == Verdict::Valid
+        if summary.verdict() == RunVerdict::Valid
             && let Some(hint) = novelty.hint()
         {
             terminal.field("hint", hint);

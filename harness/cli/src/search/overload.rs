@@ -4,7 +4,7 @@
 //! automatically, because a system that is stuck in a busy loop can cause that overload. So the search
 //! repeats such a run alone.
 
-use report::{Outcome, Severity, Verdict};
+use report::{RunOutcome, RunVerdict, Severity};
 
 use super::process::{Ended, Response};
 
@@ -30,7 +30,7 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
     // Merge the findings of both runs. Drop timeouts that a conclusive rerun didn't reproduce, but keep the
     // first run's other findings.
     let mut findings = second.take_findings();
-    let rerun_has_bug = findings.iter().any(|finding| finding.verdict() == Verdict::Invalid);
+    let rerun_has_bug = findings.iter().any(|finding| finding.verdict() == RunVerdict::Invalid);
     for finding in first.findings().filter(|finding| finding.severity() != Severity::Inconclusive) {
         let signature = &finding.signature;
         if findings.iter().any(|other| other.signature == *signature) {
@@ -58,10 +58,10 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
 
 /// Downgrades timeout findings to undecided, so that they make the verdict unknown instead of invalid. `why`
 /// is appended to their message.
-fn mark_timeouts_undecided(outcome: &mut Outcome, why: &str) {
+fn mark_timeouts_undecided(outcome: &mut RunOutcome, why: &str) {
     let mut findings = outcome.take_findings();
     for finding in
-        findings.iter_mut().filter(|finding| finding.is_timeout && finding.verdict() == Verdict::Invalid)
+        findings.iter_mut().filter(|finding| finding.is_timeout && finding.verdict() == RunVerdict::Invalid)
     {
         finding.downgraded_to = Some(Severity::Undecided);
         finding.sentence = format!("{}; the machine was overloaded, and {why}", finding.sentence);
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     fn ended(kinds: &[Kind]) -> Ended {
-        let mut outcome = Outcome::default();
+        let mut outcome = RunOutcome::default();
         outcome.set_findings(kinds.iter().map(|kind| {
             let mut finding = Finding::new(*kind, format!("{kind:?}"), "");
             finding.is_timeout = *kind == Kind::Liveness;
@@ -92,26 +92,26 @@ mod tests {
     }
 
     /// Calls `settle`, and returns the resulting verdict and number of notes.
-    fn settled(first: &[Kind], rerun: Ended, may_be_overload: bool) -> (Verdict, usize) {
+    fn settled(first: &[Kind], rerun: Ended, may_be_overload: bool) -> (RunVerdict, usize) {
         let Ended::Outcome(outcome) = settle(ended(first), Response { ended: rerun, may_be_overload }) else {
             panic!("the first run has an outcome")
         };
-        (outcome.finding.as_ref().map_or(Verdict::Valid, Finding::verdict), outcome.notes.len())
+        (outcome.finding.as_ref().map_or(RunVerdict::Valid, Finding::verdict), outcome.notes.len())
     }
 
     #[test]
     fn timeout_is_dropped_only_if_the_rerun_passes() {
         let timeout = [Kind::Liveness];
-        assert_eq!(settled(&timeout, ended(&[]), false), (Verdict::Valid, 1));
-        assert_eq!(settled(&timeout, ended(&timeout), false), (Verdict::Invalid, 0));
-        assert_eq!(settled(&timeout, ended(&timeout), true), (Verdict::Unknown, 0));
-        assert_eq!(settled(&timeout, Ended::Interrupted, false), (Verdict::Unknown, 0));
-        assert_eq!(settled(&timeout, ended(&[Kind::Inconclusive]), false), (Verdict::Unknown, 0));
+        assert_eq!(settled(&timeout, ended(&[]), false), (RunVerdict::Valid, 1));
+        assert_eq!(settled(&timeout, ended(&timeout), false), (RunVerdict::Invalid, 0));
+        assert_eq!(settled(&timeout, ended(&timeout), true), (RunVerdict::Unknown, 0));
+        assert_eq!(settled(&timeout, Ended::Interrupted, false), (RunVerdict::Unknown, 0));
+        assert_eq!(settled(&timeout, ended(&[Kind::Inconclusive]), false), (RunVerdict::Unknown, 0));
     }
 
     #[test]
     fn passing_rerun_discards_only_timeouts() {
-        assert_eq!(settled(&[Kind::History, Kind::Liveness], ended(&[]), false), (Verdict::Invalid, 1));
-        assert_eq!(settled(&[Kind::Undecided, Kind::Liveness], ended(&[]), false), (Verdict::Unknown, 1));
+        assert_eq!(settled(&[Kind::History, Kind::Liveness], ended(&[]), false), (RunVerdict::Invalid, 1));
+        assert_eq!(settled(&[Kind::Undecided, Kind::Liveness], ended(&[]), false), (RunVerdict::Unknown, 1));
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use engine::Reducer;
 use itertools::Itertools as _;
 use nemesis::{Aim, Step, Who};
-use report::Outcome;
+use report::RunOutcome;
 use runner::Plan;
 use runner::systems::Layout;
 
@@ -97,7 +97,7 @@ fn likely_causes(earlier_faults: usize, steps: usize) -> impl Iterator<Item = Ra
 
 /// Returns the run's record, if it is readable. Errors are ignored, because the record only guides the
 /// reduction.
-fn hints_of(run: &Outcome) -> Option<runner::RealRun> {
+fn hints_of(run: &RunOutcome) -> Option<runner::RealRun> {
     record_of(run).ok()?
 }
 
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn faults_just_before_the_finding_are_tried_first() {
-        let mut record = report::RunRecord::new(report::SavedEngine::Run, 0, report::Verdict::Invalid);
+        let mut record = report::RunRecord::new(report::SavedEngine::Run, 0, report::RunVerdict::Invalid);
         for second in 1..=16 {
             record.faults.push_mut(crate::conditions::tests::injected("kill", 1)).began =
                 nemesis::Time::seconds(second);

@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use nemesis_net::open_files::restore_limit;
 use report::exit::{CliError, Exit};
-use report::{Finding, Outcome, Severity, Verdict, render};
+use report::{Finding, RunOutcome, RunVerdict, Severity, render};
 use runner::{Password, Silent};
 use serde::{Deserialize, Serialize};
 
 use super::cpu::Sample;
 use crate::plan::Job;
-use crate::run::{Executor, Failure};
+use crate::run::{Executor, RunError};
 
 /// The `argv[0]` that makes this program act as the child process for one case.
 pub(crate) const NAME: &str = "harness-case";
@@ -30,8 +30,8 @@ const POLL: Duration = Duration::from_millis(20);
 /// How the run of a case has ended.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Ended {
-    Outcome(Box<Outcome>),
-    Failure(Failure),
+    Outcome(Box<RunOutcome>),
+    Failure(RunError),
     Interrupted,
     /// The search ended before this run could start.
     NotStarted,
@@ -92,7 +92,7 @@ impl Launcher {
         if runner::systems::is_file(job.case.flags().common.system())
             && let Err(error) = job.prepare_system()
         {
-            return Ok(Ended::Failure(Failure::new(error.why(), error.is_usage())).into());
+            return Ok(Ended::Failure(RunError::new(error.why(), error.is_usage())).into());
         }
         let response = self.run_child(job, must_stop);
         response.map_err(|error| CliError::internal(format_args!("the process of a run: {error}")))
@@ -129,7 +129,7 @@ impl Launcher {
             return Ok(response);
         }
         let why = format!("the run exited without a result ({status}): {}", content(stderr)?.trim());
-        Ok(Ended::Failure(Failure::new(why, false)).into())
+        Ok(Ended::Failure(RunError::new(why, false)).into())
     }
 }
 
@@ -142,7 +142,7 @@ fn content(mut file: File) -> io::Result<String> {
 
 /// The entry point of the child process. Reads a job from stdin, runs it, and prints the result as JSON.
 pub(crate) fn run_case() -> Exit {
-    let failure = |error: CliError| Ended::Failure(Failure::new(error.why(), error.is_usage())).into();
+    let failure = |error: CliError| Ended::Failure(RunError::new(error.why(), error.is_usage())).into();
     render::json(&execute().unwrap_or_else(failure)).map_or_else(CliError::print, |()| Exit::Valid)
 }
 
@@ -165,22 +165,23 @@ fn execute() -> Result<Response, CliError> {
     };
     finished.check_cleanup()?;
     // Discard the result of an interrupted run, unless it is invalid.
-    if executor.cancel.is_cancelled() && finished.verdict() != Verdict::Invalid {
+    if executor.cancel.is_cancelled() && finished.verdict() != RunVerdict::Invalid {
         return Ok(Ended::Interrupted.into());
     }
     let outcome = finished.outcome;
     let has_timeout =
-        outcome.findings().any(|finding| finding.is_timeout && finding.verdict() == Verdict::Invalid);
+        outcome.findings().any(|finding| finding.is_timeout && finding.verdict() == RunVerdict::Invalid);
     let was_overloaded = !plan.place.has_own_clock() && Sample::now().was_overloaded_since(&began);
     Ok(Response { ended: Ended::Outcome(Box::new(outcome)), may_be_overload: has_timeout && was_overloaded })
 }
 
 /// Downgrades each finding that `is_discounted` selects from invalid to inconclusive, and adds a note that
 /// starts with `why`.
-pub(super) fn discount(outcome: &mut Outcome, why: &str, is_discounted: impl Fn(&Finding) -> bool) {
+pub(super) fn discount(outcome: &mut RunOutcome, why: &str, is_discounted: impl Fn(&Finding) -> bool) {
     let mut findings = outcome.take_findings();
-    for finding in
-        findings.iter_mut().filter(|finding| finding.verdict() == Verdict::Invalid && is_discounted(finding))
+    for finding in findings
+        .iter_mut()
+        .filter(|finding| finding.verdict() == RunVerdict::Invalid && is_discounted(finding))
     {
         outcome.notes.insert(finding.signature.clone(), format!("{why}: {}", finding.signature));
         finding.downgraded_to = Some(Severity::Inconclusive);
@@ -199,7 +200,7 @@ mod tests {
     #[test]
     fn discounted_finding_hides_neither_another_nor_a_suspicion() {
         let kinds_after = |patterns: &[&str]| {
-            let mut outcome = Outcome::default();
+            let mut outcome = RunOutcome::default();
             outcome.set_findings([
                 Finding::new(Kind::History, "lost write", ""),
                 Finding::new(Kind::Invariant, "log: corrupt", ""),

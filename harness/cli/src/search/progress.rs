@@ -12,7 +12,7 @@ use history::text::count;
 use report::render::abridged;
 use report::signals::is_interrupted;
 use report::words::quote;
-use report::{Board, Outcome, RunDirectory, Verdict};
+use report::{Board, RunDirectory, RunOutcome, RunVerdict};
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -26,7 +26,7 @@ pub(super) struct Announcer {
 
 impl Announcer {
     /// Prints a run's findings that no earlier run had. `run` is its directory, for the link to the report.
-    pub(super) fn announce(&self, seed: u64, outcome: &Outcome, run: &Path) {
+    pub(super) fn announce(&self, seed: u64, outcome: &RunOutcome, run: &Path) {
         // Hold the lock while printing, so that the output of concurrent runs doesn't interleave.
         let mut signatures = self.signatures.lock().unwrap_or_else(PoisonError::into_inner);
         // Report a failing maintenance command immediately, so that the user can fix it without waiting for
@@ -38,7 +38,7 @@ impl Announcer {
         }
 
         let known = signatures.len();
-        for finding in outcome.findings().filter(|finding| finding.verdict() == Verdict::Invalid) {
+        for finding in outcome.findings().filter(|finding| finding.verdict() == RunVerdict::Invalid) {
             if !signatures.insert(finding.signature.clone()) {
                 continue;
             }

@@ -7,7 +7,7 @@ use std::path::Path;
 use history::text::count;
 use report::exit::CliError;
 use report::signals::is_interrupted;
-use report::{Board, Finding, Naming, Outcome, Severity, Totals, Verdict};
+use report::{Board, Finding, Naming, RunOutcome, RunVerdict, Severity, Totals};
 use serde::Serialize;
 
 use super::process::{Ended, Launcher};
@@ -64,7 +64,7 @@ pub(super) fn try_findings(
             let scratch = tempfile::tempdir().map_err(CliError::internal)?;
             let Some(outcome) = run(&case, scratch.path(), launcher)? else { break };
             // A run without a verdict says nothing about the finding.
-            if outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Unknown) {
+            if outcome.finding.as_ref().map(Finding::verdict) == Some(RunVerdict::Unknown) {
                 continue;
             }
             attempt.runs += 1;
@@ -79,7 +79,7 @@ pub(super) fn try_findings(
     Ok(attempts)
 }
 
-fn run(case: &Case, out: &Path, launcher: &Launcher) -> Result<Option<Box<Outcome>>, CliError> {
+fn run(case: &Case, out: &Path, launcher: &Launcher) -> Result<Option<Box<RunOutcome>>, CliError> {
     match launcher.run(Job::new(case.clone(), out.to_owned(), KeepArg::Never), &is_interrupted)? {
         Ended::Outcome(outcome) => Ok(Some(outcome)),
         _ => Ok(None),
@@ -102,5 +102,5 @@ pub(super) fn case_for_rerun(case: &Case, ended: &Ended) -> Option<Case> {
 /// True if a run has found a bug.
 pub(super) fn has_bug(ended: &Ended) -> bool {
     let Ended::Outcome(outcome) = ended else { return false };
-    outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Invalid)
+    outcome.finding.as_ref().map(Finding::verdict) == Some(RunVerdict::Invalid)
 }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use report::Outcome;
+use report::RunOutcome;
 use report::exit::CliError;
 use runner::{Observed, RealRun};
 
 /// Reads the record of a run. Returns `None` if the run ended before it had a directory.
-pub(super) fn record_of(outcome: &Outcome) -> Result<Option<RealRun>, CliError> {
+pub(super) fn record_of(outcome: &RunOutcome) -> Result<Option<RealRun>, CliError> {
     Ok(outcome.directory.as_deref().map(Observed::read).transpose()?)
 }
 

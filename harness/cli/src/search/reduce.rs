@@ -23,7 +23,7 @@ use report::flags::{LONGEST, seconds};
 use report::formats::TestCase;
 use report::recheck::SavedFinding;
 use report::signals::is_interrupted;
-use report::{Finding, Kind, Outcome, RunDirectory, SavedEngine, Verdict, render, threads};
+use report::{Finding, Kind, RunDirectory, RunOutcome, RunVerdict, SavedEngine, render, threads};
 use runner::{Observed, Password, Plan, RealRun};
 use serde_json::json;
 
@@ -75,7 +75,7 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
         )));
     }
     let recorded = Observed::read(&args.directory)?;
-    if recorded.verdict == Verdict::Valid {
+    if recorded.verdict == RunVerdict::Valid {
         let directory = args.directory.display();
         return Err(CliError::usage(format_args!(
             "{directory}: this run is valid, so there is nothing to reduce"
@@ -96,7 +96,7 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     let run = RunDirectory::open(&args.directory)?.in_use();
     let reduction = reduce_run(original, &run.file("reduced"), &launcher, budget)?;
     let finding = reduction.finding();
-    let verdict = if finding.is_some() { Verdict::Invalid } else { Verdict::Unknown };
+    let verdict = if finding.is_some() { RunVerdict::Invalid } else { RunVerdict::Unknown };
     if output.json {
         let finding = finding.map(|Finding { signature, kind, sentence, evidence, .. }| {
             json!({ "name": signature, "kind": kind, "sentence": sentence, "evidence": evidence })
@@ -168,7 +168,7 @@ pub(super) fn reduce_run(
         if smallest.is_none() && (must_report || is_interrupted()) {
             smallest = tries.with_target(outcome_of(&recorded)).map(|outcome| (candidate, outcome));
         }
-        let measure = |(candidate, outcome): (Candidate, Outcome)| {
+        let measure = |(candidate, outcome): (Candidate, RunOutcome)| {
             let plain_name = tries.plain_target(&outcome).map(|finding| finding.signature.as_str());
             let name = plain_name.or(tries.name()).expect("a run has shown the target");
             // Choose the run whose faults are saved as the finding's trigger. Use the original run if the
@@ -189,7 +189,7 @@ pub(super) fn reduce_run(
     let reduced_run = outcome.directory.clone().unwrap_or_default();
     // Use an empty record if the cluster didn't start and so wrote none.
     let results = record_of(&outcome)?
-        .unwrap_or_else(|| Observed::default().into_record(&plan.layout, outcome.seed, Verdict::Invalid));
+        .unwrap_or_else(|| Observed::default().into_record(&plan.layout, outcome.seed, RunVerdict::Invalid));
     if let Some(finding) = &mut outcome.finding {
         requests::describe_faults(finding, &results);
     }
@@ -231,8 +231,8 @@ pub(super) fn reduce_run(
     Ok(reduction)
 }
 
-fn outcome_of(run: &RealRun) -> Outcome {
-    let mut outcome = Outcome::default();
+fn outcome_of(run: &RealRun) -> RunOutcome {
+    let mut outcome = RunOutcome::default();
     outcome.set_findings(run.findings.clone());
     outcome.directory.clone_from(&run.directory);
     outcome
@@ -243,7 +243,7 @@ fn outcome_of(run: &RealRun) -> Outcome {
 fn measure(
     signature: &str,
     case: &Candidate,
-    run: &Outcome,
+    run: &RunOutcome,
     launcher: &Launcher,
     scratch: &Path,
     budget: Duration,
@@ -267,7 +267,7 @@ fn find_smallest(
     budget: Duration,
     faults_left: &AtomicUsize,
     reduction: &mut Reduction,
-) -> Result<Option<(Candidate, Outcome)>, CliError> {
+) -> Result<Option<(Candidate, RunOutcome)>, CliError> {
     let mut progress = |candidate: &Candidate, _| faults_left.store(candidate.steps.len(), Ordering::Relaxed);
     let first_tries = if plan.place.repeats_exactly() { FIRST_EXACT_TRIES } else { FIRST_TRIES };
     let deadline = Instant::now() + budget;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use history::text::count;
 use report::recheck::FailureRate;
-use report::{Example, Finding, Outcome, RunDirectory, TerminalSummary, Verdict};
+use report::{Example, Finding, RunDirectory, RunOutcome, RunVerdict, TerminalSummary};
 use runner::{Plan, RealRun};
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ pub(super) struct Reduction {
 pub(super) struct Reduced {
     pub(super) size: Size,
     /// The outcome of one failed run of this case. That run's directory is not deleted.
-    pub(super) outcome: Outcome,
+    pub(super) outcome: RunOutcome,
     /// The directory of the bug report.
     pub(super) directory: PathBuf,
     /// The reproduction steps as sentences: the faults, and the operations if there are only a few.
@@ -151,12 +151,12 @@ impl Reduction {
     /// Returns the summary of `harness reduce`. `original` is the directory of the run that it was given.
     pub(super) fn summary(&self, original: &Path) -> TerminalSummary {
         let (Some(after), Some(finding)) = (&self.after, self.finding()) else {
-            let mut summary = TerminalSummary::new(Verdict::Unknown);
+            let mut summary = TerminalSummary::new(RunVerdict::Unknown);
             if self.ending == Ending::Interrupted {
-                summary.section(Verdict::Unknown, "interrupted before the finding had appeared again");
+                summary.section(RunVerdict::Unknown, "interrupted before the finding had appeared again");
             } else {
                 summary.section(
-                    Verdict::Unknown,
+                    RunVerdict::Unknown,
                     "the finding did not appear again, so the run can't be reduced",
                 );
                 summary.field(
@@ -170,8 +170,8 @@ impl Reduction {
             summary.command("repeat", &self.repeat);
             return summary;
         };
-        let mut summary = TerminalSummary::new(Verdict::Invalid);
-        summary.finding(Verdict::Invalid, &finding.synopsis());
+        let mut summary = TerminalSummary::new(RunVerdict::Invalid);
+        summary.finding(RunVerdict::Invalid, &finding.synopsis());
         if !after.steps.is_empty() {
             summary.field("steps", after.steps.join(" "));
         }

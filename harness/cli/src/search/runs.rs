@@ -12,7 +12,7 @@ use itertools::Itertools as _;
 use report::exit::CliError;
 use report::series::{Engine, Series};
 use report::signals::is_interrupted;
-use report::{Board, Example, Finding, Kind, Outcome, RunDirectory, Severity, Verdict};
+use report::{Board, Example, Finding, Kind, RunDirectory, RunOutcome, RunVerdict, Severity};
 
 use super::admission::{Admission, Ticket};
 use super::ignore::IgnoreList;
@@ -29,7 +29,7 @@ use super::{overload, real_time};
 use crate::args::{KeepArg, SearchArgs};
 use crate::case::Case;
 use crate::plan::Job;
-use crate::run::Failure;
+use crate::run::RunError;
 
 /// The search aborts if this many runs end in an error before any run produces a result. That usually means
 /// that the system or a flag is misconfigured.
@@ -99,7 +99,7 @@ impl<'a> Search<'a> {
             match ended {
                 Ended::Outcome(outcome) => {
                     novelty.add(&outcome.coverage, line_kinds);
-                    has_finding |= outcome.findings().any(|finding| finding.verdict() == Verdict::Invalid);
+                    has_finding |= outcome.findings().any(|finding| finding.verdict() == RunVerdict::Invalid);
                 }
                 // A fault from the failed run may still be active on the external cluster, so it isn't safe
                 // to continue.
@@ -257,7 +257,7 @@ impl<'a> Search<'a> {
         Ok(case)
     }
 
-    fn abort(&self, failure: &Failure) -> CliError {
+    fn abort(&self, failure: &RunError) -> CliError {
         self.is_over.store(true, Ordering::Relaxed);
         failure.to_cli_error()
     }
@@ -268,7 +268,7 @@ impl<'a> Search<'a> {
 
     /// True if the run's directory should be kept. Also counts inconclusive runs, so that by default at most
     /// `MAX_KEPT_INCONCLUSIVE_RUNS` of them are kept.
-    fn is_worth_keeping(&self, outcome: &Outcome) -> bool {
+    fn is_worth_keeping(&self, outcome: &RunOutcome) -> bool {
         match &outcome.finding {
             _ if self.keep == KeepArg::Always => true,
             None => false,
@@ -399,7 +399,7 @@ impl Engine for Search<'_> {
                     outcome.directory = None;
                 }
                 self.announcer.announce(seed, outcome, &shown);
-                let is_invalid = outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Invalid);
+                let is_invalid = outcome.finding.as_ref().map(Finding::verdict) == Some(RunVerdict::Invalid);
                 self.is_over.fetch_or(is_invalid && self.fails_fast, Ordering::Relaxed);
             }
             // Keep the directory, because `harness heal` needs it to undo any faults that the run left
@@ -414,8 +414,8 @@ impl Engine for Search<'_> {
         Ok((ended, kinds))
     }
 
-    fn outcome(&self, seed: u64, (ended, _): &Self::Run) -> Option<Outcome> {
-        let mut outcome = Outcome::default();
+    fn outcome(&self, seed: u64, (ended, _): &Self::Run) -> Option<RunOutcome> {
+        let mut outcome = RunOutcome::default();
         match ended {
             Ended::Outcome(finished) => outcome = with_listed_faults(finished, self.mix),
             Ended::NotStarted => return None,
@@ -431,13 +431,13 @@ impl Engine for Search<'_> {
             // A run whose settings were rejected tested nothing, so it is `Inconclusive`. Any other error
             // might hide a violation, so that run is `Undecided`: a violation was neither confirmed nor ruled
             // out.
-            Ended::Failure(Failure { why, is_users, is_rejected_setting, .. })
+            Ended::Failure(RunError { why, is_users, is_rejected_setting, .. })
                 if *is_users || *is_rejected_setting =>
             {
                 outcome.notes.insert("error".to_owned(), format!("no result: {why}"));
                 outcome.set_findings([Finding::new(Kind::Inconclusive, "no result", why)]);
             }
-            Ended::Failure(Failure { why, .. }) => {
+            Ended::Failure(RunError { why, .. }) => {
                 outcome.set_findings([Finding::new(Kind::Undecided, "the harness has failed", why)]);
             }
         }
@@ -453,7 +453,7 @@ impl Engine for Search<'_> {
 
 /// Marks every fault listed in `--nemesis` as requested, even if this run didn't sample it. This lets the
 /// search report a listed fault that was never injected in any run.
-pub(super) fn with_listed_faults(outcome: &Outcome, mix: &Mix) -> Outcome {
+pub(super) fn with_listed_faults(outcome: &RunOutcome, mix: &Mix) -> RunOutcome {
     let mut outcome = outcome.clone();
     outcome.requested_faults.extend(mix.listed_faults());
     outcome

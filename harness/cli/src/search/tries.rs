@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use engine::{Reducible, run_seeds};
 use report::exit::CliError;
 use report::signals::is_interrupted;
-use report::{Finding, Naming, Outcome, Verdict};
+use report::{Finding, Naming, RunOutcome, RunVerdict};
 use runner::{Plan, RealRun};
 
 use super::admission::Admission;
@@ -40,13 +40,13 @@ pub(super) enum Target {
     Signature(String),
     /// The verdict of a run from an earlier release, which recorded no findings. The first finding that
     /// explains this verdict becomes the target.
-    Verdict(Verdict),
+    Verdict(RunVerdict),
 }
 
 /// The runs of one candidate that reproduced the target finding. All other findings are removed from their
 /// outcomes.
 pub(super) struct Batch {
-    pub(super) failed: Vec<Outcome>,
+    pub(super) failed: Vec<RunOutcome>,
 }
 
 /// Runs the reducer's candidate cases, and checks whether they reproduce the target finding.
@@ -120,7 +120,7 @@ impl<'a> Tries<'a> {
         &self,
         cases: &[Case],
         deadline: Instant,
-        visit: &mut dyn FnMut(usize, Option<Outcome>) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(usize, Option<RunOutcome>) -> ControlFlow<()>,
     ) -> Result<(), CliError> {
         let is_decided = AtomicBool::new(false);
         let must_stop =
@@ -177,7 +177,7 @@ impl<'a> Tries<'a> {
         let first = self.admission.next_seed();
         let run = |number| self.launch(number, candidate.to_case(), &must_stop);
 
-        let mut failed: Vec<Outcome> = Vec::new();
+        let mut failed: Vec<RunOutcome> = Vec::new();
         let mut errors = Vec::new();
         let mut remaining = tries;
         let flow = run_seeds(first..first + tries, self.threads, &run, &mut |_, ended| {
@@ -220,7 +220,7 @@ impl<'a> Tries<'a> {
     }
 
     /// Returns the outcome with only the target among its findings, or None if it doesn't have that finding.
-    pub(super) fn with_target(&self, mut outcome: Outcome) -> Option<Outcome> {
+    pub(super) fn with_target(&self, mut outcome: RunOutcome) -> Option<RunOutcome> {
         let finding = self.find_target(&outcome)?.clone();
         outcome.set_findings([finding]);
         Some(outcome)
@@ -236,7 +236,7 @@ impl<'a> Tries<'a> {
 
     /// True if a run has a finding with exactly the target's name, rather than only a similar finding that
     /// may be the same bug.
-    pub(super) fn is_certain(&self, run: &Outcome) -> bool {
+    pub(super) fn is_certain(&self, run: &RunOutcome) -> bool {
         if self.plain_target(run).is_some() {
             return true;
         }
@@ -245,13 +245,14 @@ impl<'a> Tries<'a> {
     }
 
     /// Returns the target finding if the run reproduced it without its precondition, such as a flipped bit.
-    pub(super) fn plain_target<'o>(&self, run: &'o Outcome) -> Option<&'o Finding> {
+    pub(super) fn plain_target<'o>(&self, run: &'o RunOutcome) -> Option<&'o Finding> {
         let name = self.plain_name.as_deref()?;
-        run.findings()
-            .find(|finding| finding.verdict() == Verdict::Invalid && finding.has_name(name, Naming::Current))
+        run.findings().find(|finding| {
+            finding.verdict() == RunVerdict::Invalid && finding.has_name(name, Naming::Current)
+        })
     }
 
-    fn find_target<'o>(&self, outcome: &'o Outcome) -> Option<&'o Finding> {
+    fn find_target<'o>(&self, outcome: &'o RunOutcome) -> Option<&'o Finding> {
         let plain = self.plain_target(outcome);
         if plain.is_some() || self.requires_plain_name.load(Ordering::Relaxed) {
             return plain;

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use report::{Board, Finding, Kind, Outcome, Severity, Verdict};
+use report::{Board, Finding, Kind, RunOutcome, RunVerdict, Severity};
 
 use super::mix::Mix;
 use super::process::{Ended, Launcher};
@@ -148,7 +148,8 @@ impl Unsupported {
         if let Ended::Outcome(outcome) = ended {
             outcome.set_findings([finding]);
         } else {
-            let mut outcome = Outcome { seed: case.flags().seed.unwrap_or_default(), ..Outcome::default() };
+            let mut outcome =
+                RunOutcome { seed: case.flags().seed.unwrap_or_default(), ..RunOutcome::default() };
             outcome.set_findings([finding]);
             *ended = Ended::Outcome(Box::new(outcome));
         }
@@ -236,7 +237,8 @@ fn outage(ended: &Ended) -> Option<String> {
     match ended {
         Ended::Failure(failure) => Some(failure.why.replace('\n', " ")),
         Ended::Outcome(outcome) => {
-            let mut violations = outcome.findings().filter(|finding| finding.verdict() == Verdict::Invalid);
+            let mut violations =
+                outcome.findings().filter(|finding| finding.verdict() == RunVerdict::Invalid);
             let has_bug = violations.any(|finding| match finding.kind {
                 Kind::History | Kind::Invariant => true,
                 Kind::Crash | Kind::Restart => outcome.ops > 0,
@@ -290,8 +292,8 @@ fn operation_that_always_fails(figures: &runner::results::Figures) -> Option<Str
 
 /// True if an unsupported workload could explain the run's findings. It can't explain a wrong result or a
 /// crash, which is always a bug.
-fn may_be_unsupported(outcome: &Outcome) -> bool {
-    let is_proven = |kind, verdict| verdict == Verdict::Invalid && kind != Kind::Liveness;
+fn may_be_unsupported(outcome: &RunOutcome) -> bool {
+    let is_proven = |kind, verdict| verdict == RunVerdict::Invalid && kind != Kind::Liveness;
     outcome.finding.is_some() && !outcome.findings().any(|finding| is_proven(finding.kind, finding.verdict()))
 }
 
@@ -302,7 +304,7 @@ mod tests {
     #[test]
     fn bug_on_a_single_node_is_not_an_outage() {
         let is_outage = |kinds: &[Kind], ops| {
-            let mut outcome = Outcome { ops, ..Outcome::default() };
+            let mut outcome = RunOutcome { ops, ..RunOutcome::default() };
             outcome.set_findings(kinds.iter().map(|kind| Finding::new(*kind, format!("{kind:?}"), "")));
             outage(&Ended::Outcome(Box::new(outcome))).is_some()
         };

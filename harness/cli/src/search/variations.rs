@@ -17,7 +17,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use report::exit::CliError;
 use report::recheck::{Control, SavedFinding, Variations};
-use report::{Board, Finding, Kind, Outcome};
+use report::{Board, Finding, Kind, RunOutcome};
 use runner::{Observed, Password, Plan, RealRun};
 
 use self::requests::Survey;
@@ -225,7 +225,7 @@ impl RunVariations {
     }
 
     /// Returns a message if a request fault of the case was never injected, because its request didn't occur.
-    fn missed_request(&self, case: &Case, outcome: &Outcome) -> Result<Option<String>, CliError> {
+    fn missed_request(&self, case: &Case, outcome: &RunOutcome) -> Result<Option<String>, CliError> {
         let (Some(text), Some(run)) = (&case.schedule, record_of(outcome)?) else { return Ok(None) };
         let roles = self.plan.layout.roles();
         let mut steps = parse_schedule(text, None, roles)?.steps;
@@ -253,7 +253,7 @@ impl RunVariations {
         number: u64,
         out: &Path,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError> {
+    ) -> Result<Option<RunOutcome>, CliError> {
         let job = Job::new(case.clone(), out.to_owned(), KeepArg::Never);
         match self.launcher.run(Job { repeats_failures: false, ..job }, must_stop)? {
             Ended::Outcome(mut outcome) => {
@@ -276,7 +276,7 @@ impl RunVariations {
             Ended::Failure(failure) => {
                 let is_explained = failure.is_users || failure.is_rejected_setting;
                 let kind = if is_explained { Kind::Inconclusive } else { Kind::Undecided };
-                let mut outcome = Outcome::default();
+                let mut outcome = RunOutcome::default();
                 outcome.set_findings([Finding::new(kind, "no result", failure.why)]);
                 Ok(Some(outcome))
             }
@@ -287,14 +287,14 @@ impl RunVariations {
 
 /// Removes the `STEP_NEVER_FIRED` finding from an outcome. A generated schedule can target requests that
 /// occur in only a few runs.
-pub(super) fn allow_missed_steps(outcome: &mut Outcome) {
+pub(super) fn allow_missed_steps(outcome: &mut RunOutcome) {
     let mut findings = outcome.take_findings();
     findings.retain(|doubt| doubt.signature != STEP_NEVER_FIRED);
     outcome.set_findings(findings);
 }
 
 /// Returns the record of a run in which the system worked, whether or not its faults were injected.
-fn passing_record(outcome: &Outcome) -> Result<Option<RealRun>, CliError> {
+fn passing_record(outcome: &RunOutcome) -> Result<Option<RealRun>, CliError> {
     if outcome.findings().all(|doubt| doubt.signature == FAULT_NOT_TESTED) {
         record_of(outcome)
     } else {
@@ -304,7 +304,7 @@ fn passing_record(outcome: &Outcome) -> Result<Option<RealRun>, CliError> {
 
 /// Makes a passing run inconclusive unless it had the finding's [conditions]: the same kinds of fault on the
 /// same roles.
-fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(), CliError> {
+fn check_conditions(finding: &SavedFinding, outcome: &mut RunOutcome) -> Result<(), CliError> {
     let Some(run) = record_of(outcome)? else { return Ok(()) };
     count_harmless_faults(outcome, &run);
     if outcome.finding.is_some() {
@@ -331,7 +331,7 @@ fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(),
 
 /// Counts a fault without an effect as tested if a fix explains it. For example, a power failure loses
 /// nothing once all writes are synced.
-fn count_harmless_faults(outcome: &mut Outcome, run: &RealRun) {
+fn count_harmless_faults(outcome: &mut RunOutcome, run: &RealRun) {
     for fault in run.faults.iter().filter(|fault| conditions::needs_no_effect(fault, run)) {
         if outcome.coverage.effective(fault.name()) == 0 {
             outcome.coverage.add_faults(fault.name(), 1);
@@ -353,7 +353,7 @@ impl Variations for RunVariations {
         number: u64,
         out: &Path,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError> {
+    ) -> Result<Option<RunOutcome>, CliError> {
         let Some(_ticket) = self.admission.admit(number, must_stop) else { return Ok(None) };
         let case = self.variation(number);
         let Some(mut outcome) = self.launch(&case, number, out, must_stop)? else { return Ok(None) };

@@ -10,7 +10,7 @@ use report::signals::stop_on_signal;
 use report::words::{program, quote};
 use report::{Board, DirectoryError, Example, RunDirectory, RunRecord, Synopsis};
 use serde_json::{Value, json};
-use sim::{NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
+use sim::{NotShrunk, RecordedRun, RunOptions, RunResult, Shrunk, SimOutcome};
 
 use super::arguments::Arguments;
 use super::page::{Context, page};
@@ -26,7 +26,7 @@ const TRACE_FILE: &str = "trace.txt";
 const SMALL_TRACE_FILE: &str = "small-trace.txt";
 
 /// A saved failure, with its reduced case and description.
-pub(super) struct Failure {
+pub(super) struct SavedFailure {
     directory: RunDirectory,
     shrunk: Option<Shrunk>,
     synopsis: Synopsis,
@@ -46,8 +46,8 @@ pub(super) fn investigate(
     out: &Path,
     seed: u64,
     result: &RunResult,
-    selected: &sim::Failure,
-) -> Result<Failure, CliError> {
+    selected: &sim::FailedCheck,
+) -> Result<SavedFailure, CliError> {
     let outcome = &selected.outcome;
     let kind = outcome.kind();
     let reason = format!("seed {seed} failed ({kind}): {outcome}");
@@ -124,14 +124,14 @@ pub(super) fn investigate(
         "repeat": repeat,
         "shrunk": shrunk.as_ref().map(|shrunk| object_of(shrunk, &directory, &replay)),
     });
-    Ok(Failure { directory, shrunk, synopsis, reduction, steps, record, details, object })
+    Ok(SavedFailure { directory, shrunk, synopsis, reduction, steps, record, details, object })
 }
 
 /// Reduces the run of a seed, and saves the result.
 fn shrink(
     arguments: &Arguments,
     seed: u64,
-    failure: &sim::Failure,
+    failure: &sim::FailedCheck,
     directory: &RunDirectory,
     board: &Board,
 ) -> Result<Result<Shrunk, NotShrunk>, CliError> {
@@ -208,7 +208,7 @@ fn object_of(
     })
 }
 
-impl Failure {
+impl SavedFailure {
     /// Fills in the series' `example` for this failure: its directory, its synopsis, and the reduced run if
     /// there is one.
     pub(super) fn describe_in(&self, example: &mut Example) {
@@ -241,9 +241,9 @@ impl Failure {
     }
 }
 
-fn witness(outcome: &RunOutcome) -> Value {
+fn witness(outcome: &SimOutcome) -> Value {
     match outcome {
-        RunOutcome::Invalid(witness) => json!(witness),
+        SimOutcome::Invalid(witness) => json!(witness),
         _ => Value::Null,
     }
 }

@@ -3,7 +3,7 @@
 use itertools::Itertools as _;
 use raft::{NodeId, Violation};
 use report::{Finding, Kind};
-use sim::{Breach, CheckedRun, Failure, RunOutcome, RunResult};
+use sim::{Breach, CheckedRun, FailedCheck, RunResult, SimOutcome};
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
@@ -17,12 +17,12 @@ pub(super) fn findings(CheckedRun { result, failures, .. }: &CheckedRun) -> Vec<
 
 fn doubt(RunResult { outcome, unproven, .. }: &RunResult) -> Option<Finding> {
     match outcome {
-        RunOutcome::Passed => {
+        SimOutcome::Passed => {
             let finding = Finding::new(Kind::Inconclusive, "nothing to check", unproven.as_ref()?);
             Some(with_hint(finding, "raise --time-limit or --rate, or inject fewer faults"))
         }
         // `why` is one of a few fixed strings, so it can also serve as the finding's signature.
-        RunOutcome::Unknown(why) => Some(with_hint(
+        SimOutcome::Unknown(why) => Some(with_hint(
             Finding::new(Kind::Undecided, why, why),
             "lower --concurrency, --rate or --time-limit",
         )),
@@ -40,12 +40,12 @@ fn with_hint(mut finding: Finding, hint: &str) -> Finding {
     finding
 }
 
-pub(super) fn convert(failure: &Failure, result: &RunResult) -> Finding {
+pub(super) fn convert(failure: &FailedCheck, result: &RunResult) -> Finding {
     let kind = match &failure.outcome {
         _ if failure.is_panic() => Kind::Crash,
-        RunOutcome::Broken(Breach::RefusedToStart { .. }) => Kind::Restart,
-        RunOutcome::Invalid(_) | RunOutcome::InvalidResponse(_) => Kind::History,
-        RunOutcome::Stuck { .. } => Kind::Liveness,
+        SimOutcome::Broken(Breach::RefusedToStart { .. }) => Kind::Restart,
+        SimOutcome::Invalid(_) | SimOutcome::InvalidResponse(_) => Kind::History,
+        SimOutcome::Stuck { .. } => Kind::Liveness,
         _ => Kind::Invariant,
     };
     let mut finding = Finding::new(kind, failure.signature(), failure.outcome.to_string());
@@ -55,11 +55,11 @@ pub(super) fn convert(failure: &Failure, result: &RunResult) -> Finding {
     finding.faults = result.faults.iter().map(|applied| applied.fault.to_string()).unique().collect();
     finding.fault_ids = (0..result.faults.len()).collect();
     let nodes: Vec<String> = match &failure.outcome {
-        RunOutcome::Invalid(witness) => {
+        SimOutcome::Invalid(witness) => {
             finding.ops = witness.ops.iter().map(|op| op.invoked).collect();
             witness.ops.iter().filter_map(|op| op.node).map(|node| node.to_string()).collect()
         }
-        RunOutcome::Broken(breach) => breach_nodes(breach).iter().map(ToString::to_string).collect(),
+        SimOutcome::Broken(breach) => breach_nodes(breach).iter().map(ToString::to_string).collect(),
         _ => Vec::new(),
     };
     finding.nodes = nodes.into_iter().sorted().dedup().collect();

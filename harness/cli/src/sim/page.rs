@@ -4,8 +4,8 @@ use checker::Leadership;
 use history::{Plain, ReadError, Reader};
 use maud::html;
 use report::page::{RunPage, plain_lines};
-use report::{RunRecord, SavedEngine, Source, Synopsis, Verdict};
-use sim::{RecordedRun, RunOutcome, RunResult};
+use report::{RunRecord, RunVerdict, SavedEngine, Source, Synopsis};
+use sim::{RecordedRun, RunResult, SimOutcome};
 
 use super::synopsis::{assessment, time_of_failure};
 use super::{describe, findings};
@@ -14,7 +14,7 @@ use super::{describe, findings};
 pub(super) struct Context<'a> {
     pub(super) title: String,
     pub(super) seed: u64,
-    pub(super) failure: &'a sim::Failure,
+    pub(super) failure: &'a sim::FailedCheck,
     pub(super) synopsis: &'a Synopsis,
     /// A sentence about the result of the reduction, or `None` if it wasn't attempted.
     pub(super) reduction: Option<&'a str>,
@@ -53,7 +53,7 @@ pub(super) fn page(recorded: &RecordedRun, context: &Context<'_>) -> Result<Stri
 fn record_of(result: &RunResult, context: &Context<'_>) -> RunRecord {
     let mut finding = findings::convert(context.failure, result);
     finding.synopsis = Some(context.synopsis.clone());
-    if matches!(result.outcome, RunOutcome::Invalid(_)) {
+    if matches!(result.outcome, SimOutcome::Invalid(_)) {
         // The figures point out the witness instead of the end of the run.
         finding.source = Source::Checker;
         finding.at_millis = None;
@@ -63,7 +63,7 @@ fn record_of(result: &RunResult, context: &Context<'_>) -> RunRecord {
         finding.at_millis = millis.and_then(|millis| millis.try_into().ok());
     }
 
-    let mut record = RunRecord::new(SavedEngine::Sim, context.seed, Verdict::Invalid);
+    let mut record = RunRecord::new(SavedEngine::Sim, context.seed, RunVerdict::Invalid);
     record.findings.push(finding);
     context.repeat.clone_into(&mut record.commands.repeat);
     record

@@ -2,9 +2,9 @@
 //! totals.
 
 use nemesis::{AppliedFault, Kind, Time};
-use report::{InjectedFault, RunRecord, SavedEngine, Verdict};
+use report::{InjectedFault, RunRecord, RunVerdict, SavedEngine};
 use serde_json::{Value, json};
-use sim::{Failure, RunResult};
+use sim::{FailedCheck, RunResult};
 
 use super::arguments::Arguments;
 use super::{findings, series};
@@ -15,10 +15,10 @@ pub(super) fn of_failure(
     arguments: &Arguments,
     seed: u64,
     result: &RunResult,
-    failure: &Failure,
+    failure: &FailedCheck,
 ) -> RunRecord {
     let plan = &arguments.plan;
-    let mut record = RunRecord::new(SavedEngine::Sim, seed, Verdict::Invalid);
+    let mut record = RunRecord::new(SavedEngine::Sim, seed, RunVerdict::Invalid);
     record.case = case(arguments);
     record.add_role(RunRecord::DEFAULT_ROLE, nemesis::cluster(plan.nodes));
     for AppliedFault { at, until, fault } in &result.faults {

@@ -10,9 +10,9 @@ use report::formats::TestCase;
 use report::render::{self, Lines};
 use report::signals::stop_on_signal;
 use report::words::{program, quote};
-use report::{Finding, Output, TerminalSummary, Verdict};
+use report::{Finding, Output, RunVerdict, TerminalSummary};
 use serde_json::{Value, json};
-use sim::{ReplayError, ReplayFile, RunOptions, RunOutcome};
+use sim::{ReplayError, ReplayFile, RunOptions, SimOutcome};
 
 use super::findings::findings;
 use super::synopsis::synopsis;
@@ -47,14 +47,14 @@ pub(super) fn replay(
     }
     let kind = result.outcome.kind();
     let finding = findings(&checked).into_iter().next();
-    let verdict = finding.as_ref().map_or(Verdict::Valid, Finding::verdict);
+    let verdict = finding.as_ref().map_or(RunVerdict::Valid, Finding::verdict);
     cases.push(TestCase::new(&name, verdict, finding.as_ref().map_or("", |finding| &finding.sentence)));
     let system = file.simulated().expect("a file that has run names a system");
     let coverage = series::coverage(system, file.nodes, result);
     let repeat = format!("{} sim --replay {}", program(), quote(&name));
     if output.json {
         let witness =
-            if let RunOutcome::Invalid(witness) = &result.outcome { json!(witness) } else { Value::Null };
+            if let SimOutcome::Invalid(witness) = &result.outcome { json!(witness) } else { Value::Null };
         render::json(&json!({
             "replay": name,
             "workload": file.workload,
@@ -69,7 +69,7 @@ pub(super) fn replay(
             "kind": kind.to_string(),
             "sentence": result.outcome.to_string(),
             "witness": witness,
-            "signatures": checked.failures.iter().map(sim::Failure::signature).collect::<Vec<_>>(),
+            "signatures": checked.failures.iter().map(sim::FailedCheck::signature).collect::<Vec<_>>(),
             "digest": format!("{:016x}", result.digest),
             "repeat": repeat,
             "coverage": coverage,
@@ -85,7 +85,7 @@ pub(super) fn replay(
                 );
                 summary.coverage(&coverage);
             }
-            Some(doubt) if verdict == Verdict::Unknown => summary.finding(verdict, &doubt.synopsis()),
+            Some(doubt) if verdict == RunVerdict::Unknown => summary.finding(verdict, &doubt.synopsis()),
             Some(_) => {
                 // Run again to record the history, which `check` doesn't keep. Ignore Ctrl-C here, so that
                 // the rerun reaches the same failure.
@@ -99,7 +99,7 @@ pub(super) fn replay(
         // Warn if the replay of a saved failure now passes. A saved failure has a schedule file next to it,
         // unlike a handwritten replay file, which may never have failed.
         let was_recorded = path.with_file_name(super::failure::SMALL_SCHEDULE_FILE).exists();
-        if was_recorded && verdict != Verdict::Invalid {
+        if was_recorded && verdict != RunVerdict::Invalid {
             summary.field(
                 "warning",
                 "the recorded run failed, but this replay is a different run and proves no fix",

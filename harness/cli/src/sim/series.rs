@@ -6,8 +6,8 @@ use std::path::Path;
 use report::exit::CliError;
 use report::series::{Definition, Engine};
 use report::signals::stop_on_signal;
-use report::{Coverage, ENOUGH_RUNS_FOR_NAMED_KINDS, Example, Fact, Outcome, Rule};
-use sim::{CheckedRun, RunOutcome, RunResult, System};
+use report::{Coverage, ENOUGH_RUNS_FOR_NAMED_KINDS, Example, Fact, Rule, RunOutcome};
+use sim::{CheckedRun, RunResult, SimOutcome, System};
 
 use super::arguments::{Arguments, possible_faults};
 use super::failure::investigate;
@@ -38,19 +38,19 @@ impl Engine for Arguments {
         Ok(self.plan.check(seed, stop_on_signal()))
     }
 
-    fn outcome(&self, seed: u64, checked: &CheckedRun) -> Option<Outcome> {
+    fn outcome(&self, seed: u64, checked: &CheckedRun) -> Option<RunOutcome> {
         let run = &checked.result;
-        if run.outcome == RunOutcome::Stopped {
+        if run.outcome == SimOutcome::Stopped {
             return None;
         }
-        let mut outcome = Outcome {
+        let mut outcome = RunOutcome {
             seed,
             ops: run.counts.all(),
             faults: run.faults.len() as u64,
             checksum: crc32c::crc32c(&run.digest.to_le_bytes()),
             requested_faults: self.kinds.as_slice().iter().map(ToString::to_string).collect(),
             coverage: coverage(self.plan.system, self.plan.nodes, run),
-            ..Outcome::default()
+            ..RunOutcome::default()
         };
         outcome.set_findings(findings(checked));
         if outcome.finding.is_some() {

@@ -1,20 +1,20 @@
-//! Describes the simulator settings of a run that differ from [`Settings::plain`].
+//! Describes the simulator settings of a run that differ from [`SimSettings::plain`].
 //!
 //! A reduced run has few ops and faults, so much of the cause lies in settings such as frequent snapshots or
 //! reordered messages.
 
 use history::text::count;
 use nemesis::Span;
-use sim::{LinkDelay, OperatorRequest, Settings};
+use sim::{LinkDelay, OperatorRequest, SimSettings};
 
-/// Returns a sentence that lists the settings that differ from `Settings::plain`, if there are any.
-pub(super) fn describe(settings: &Settings) -> Option<String> {
+/// Returns a sentence that lists the settings that differ from `SimSettings::plain`, if there are any.
+pub(super) fn describe(settings: &SimSettings) -> Option<String> {
     let remarks = remarks(settings);
     (!remarks.is_empty()).then(|| format!("Settings: {}.", remarks.join("; ")))
 }
 
-fn remarks(settings: &Settings) -> Vec<String> {
-    let plain = Settings::plain();
+fn remarks(settings: &SimSettings) -> Vec<String> {
+    let plain = SimSettings::plain();
     let mut remarks = Vec::new();
     if let Some(every) = settings.operator_interval {
         let what = match settings.operator_requests {
@@ -121,13 +121,13 @@ mod tests {
 
     #[test]
     fn only_unusual_settings_are_described() {
-        assert_eq!(describe(&Settings::plain()), None);
-        let odd = Settings {
+        assert_eq!(describe(&SimSettings::plain()), None);
+        let odd = SimSettings {
             operator_interval: Some(Span::millis(700)),
             snapshots: Some((1, 0, 3, 400)),
             link_delay: LinkDelay { least: 50_000, spread: 1_000_000, ordered: false },
             append: 1,
-            ..Settings::plain()
+            ..SimSettings::plain()
         };
         assert_eq!(
             describe(&odd).unwrap(),
@@ -141,8 +141,8 @@ mod tests {
     /// field.
     #[test]
     fn every_setting_has_a_description() {
-        let plain = serde_json::to_value(Settings::plain()).unwrap();
-        let odd: Settings = serde_json::from_value(serde_json::json!({
+        let plain = serde_json::to_value(SimSettings::plain()).unwrap();
+        let odd: SimSettings = serde_json::from_value(serde_json::json!({
             "pace": { "least": "1ms", "spread": "2ms", "ordered": false },
             "turn": "1ms", "sync": "1ms", "segment_size": 4096, "zeros_ahead": 512, "append": 300, "window": 4,
             "relapse": 60, "crowd": 2, "patience": "300ms", "heartbeat": "60ms", "election": ["301ms", "601ms"],

@@ -7,7 +7,7 @@ use history::{Plain, ReadError, Reader, Txn};
 use nemesis::{AppliedFault, Time};
 use raft::{Property, Violation};
 use report::Synopsis;
-use sim::{Breach, RecordedRun, RunOutcome, RunResult, Settings};
+use sim::{Breach, RecordedRun, RunResult, SimOutcome, SimSettings};
 use transactions::{Check, Isolation};
 
 use super::{describe, settings};
@@ -21,10 +21,13 @@ const TRACE_LINES: usize = 4;
 
 /// Returns the synopsis of a failed run that was recorded with a trace. Pass `settings` for a reduced run,
 /// because any unusual setting that survived the reduction is part of the cause.
-pub(super) fn synopsis(recorded: &RecordedRun, settings: Option<&Settings>) -> Result<Synopsis, ReadError> {
+pub(super) fn synopsis(
+    recorded: &RecordedRun,
+    settings: Option<&SimSettings>,
+) -> Result<Synopsis, ReadError> {
     let RecordedRun { result, history } = recorded;
     let settings = settings.and_then(settings::describe);
-    if matches!(result.outcome, RunOutcome::Invalid(_)) {
+    if matches!(result.outcome, SimOutcome::Invalid(_)) {
         let history = Reader::<_, Plain>::new(history.as_slice()).read_all()?;
         let leadership = Leadership::default();
         if let Some(diagnosis) =
@@ -66,7 +69,7 @@ pub(super) fn time_of_failure(result: &RunResult) -> Option<Duration> {
 pub(super) fn assessment(RecordedRun { result, history }: &RecordedRun) -> Assessment {
     // Report unknown if the failure didn't come from the checker, because the history may not have been
     // checked.
-    let RunOutcome::Invalid(witness) = &result.outcome else {
+    let SimOutcome::Invalid(witness) = &result.outcome else {
         return Assessment::new(checker::Verdict::Unknown { why: Why::OutOfTime }, Vec::new());
     };
     let mut assessment = Assessment::new(checker::Verdict::Invalid { witness: witness.clone() }, Vec::new());
@@ -82,26 +85,26 @@ fn isolation_anomaly(lines: &[u8], verdict: &checker::Verdict) -> Option<Isolati
     if assessment.verdict == *verdict { assessment.isolation_anomaly } else { None }
 }
 
-fn headline(outcome: &RunOutcome) -> String {
+fn headline(outcome: &SimOutcome) -> String {
     match outcome {
-        RunOutcome::Broken(Breach::Invariant(violation)) => violation_headline(violation),
-        RunOutcome::Broken(Breach::StaleRead { node, .. }) => format!("stale read on {node}"),
-        RunOutcome::Broken(Breach::DifferentExecution { .. } | Breach::DifferentState { .. }) => {
+        SimOutcome::Broken(Breach::Invariant(violation)) => violation_headline(violation),
+        SimOutcome::Broken(Breach::StaleRead { node, .. }) => format!("stale read on {node}"),
+        SimOutcome::Broken(Breach::DifferentExecution { .. } | Breach::DifferentState { .. }) => {
             "the same log gave different results".to_owned()
         }
-        RunOutcome::Broken(Breach::DifferentFile { .. }) => "copies of an event file differ".to_owned(),
-        RunOutcome::Broken(Breach::ExecutedTwice { node, .. }) => format!("{node} executed a request twice"),
-        RunOutcome::Broken(Breach::Runaway { .. }) => "endless stream of events".to_owned(),
-        RunOutcome::Broken(Breach::Diverged { node, .. }) => {
+        SimOutcome::Broken(Breach::DifferentFile { .. }) => "copies of an event file differ".to_owned(),
+        SimOutcome::Broken(Breach::ExecutedTwice { node, .. }) => format!("{node} executed a request twice"),
+        SimOutcome::Broken(Breach::Runaway { .. }) => "endless stream of events".to_owned(),
+        SimOutcome::Broken(Breach::Diverged { node, .. }) => {
             format!("{node} halted because log entries were lost")
         }
-        RunOutcome::Broken(Breach::Projection { node, .. }) => format!("wrong projection on {node}"),
-        RunOutcome::Broken(Breach::Cache { .. }) => "violated invariant of the cache".to_owned(),
-        RunOutcome::Broken(Breach::RefusedToStart { node, .. }) => format!("{node} failed to restart"),
-        RunOutcome::Panicked(_) => "failed assertion".to_owned(),
-        RunOutcome::InvalidResponse(_) => "invalid response".to_owned(),
-        RunOutcome::Stuck { .. } => "the cluster did not recover".to_owned(),
-        RunOutcome::Invalid(_) | RunOutcome::Passed | RunOutcome::Unknown(_) | RunOutcome::Stopped => {
+        SimOutcome::Broken(Breach::Projection { node, .. }) => format!("wrong projection on {node}"),
+        SimOutcome::Broken(Breach::Cache { .. }) => "violated invariant of the cache".to_owned(),
+        SimOutcome::Broken(Breach::RefusedToStart { node, .. }) => format!("{node} failed to restart"),
+        SimOutcome::Panicked(_) => "failed assertion".to_owned(),
+        SimOutcome::InvalidResponse(_) => "invalid response".to_owned(),
+        SimOutcome::Stuck { .. } => "the cluster did not recover".to_owned(),
+        SimOutcome::Invalid(_) | SimOutcome::Passed | SimOutcome::Unknown(_) | SimOutcome::Stopped => {
             outcome.group()
         }
     }

@@ -17,7 +17,7 @@ use report::recheck::{FIRST_LONG_RUN, SavedFinding, Variations};
 use report::series::Engine as _;
 use report::signals::stop_on_signal;
 use report::words::{program, quote};
-use report::{Outcome, RunDirectory, SavedEngine};
+use report::{RunDirectory, RunOutcome, SavedEngine};
 use serde::{Deserialize, Serialize};
 use sim::{Plan, ReplayFile, RunOptions, System};
 use workload::registry;
@@ -256,7 +256,7 @@ impl Variations for Simulations {
         number: u64,
         out: &Path,
         _: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError> {
+    ) -> Result<Option<RunOutcome>, CliError> {
         let (arguments, seed) = self.variation(number);
         let (0, Some((file, path))) = (number, &self.replay) else {
             return Ok(arguments.outcome(seed, &arguments.run(seed, out)?));
@@ -269,7 +269,7 @@ impl Variations for Simulations {
         Ok(outcome)
     }
 
-    fn save(&self, number: u64, out: &Path, outcome: &mut Outcome) -> Result<(), CliError> {
+    fn save(&self, number: u64, out: &Path, outcome: &mut RunOutcome) -> Result<(), CliError> {
         // Variation 0 replays the saved run, so there is nothing new to save.
         if number == 0 && self.replay.is_some() {
             return Ok(());

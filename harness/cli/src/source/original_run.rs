@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use checker::{Leadership, Names};
 use report::exit::CliError;
-use report::{RecordError, RunRecord, SavedEngine, Verdict};
+use report::{RecordError, RunRecord, RunVerdict, SavedEngine};
 use runner::directory::RunSetup;
 use runner::{Observed, RealRun};
 use serde::Deserialize;
@@ -77,7 +77,7 @@ impl OriginalRun {
     /// True if the run is invalid or unknown for a reason that checking the history can't reveal, such as a
     /// node crash.
     pub(crate) fn has_own_verdict(&self) -> bool {
-        self.beyond_history && self.record.verdict != Verdict::Valid
+        self.beyond_history && self.record.verdict != RunVerdict::Valid
     }
 }
 
@@ -96,7 +96,7 @@ pub(super) fn read_run(history: &Path, names_directory: bool) -> Result<Option<O
     let stored = match RunRecord::read(&directory) {
         Err(RecordError::Missing(_)) if setup.is_none() || !names_directory => return Ok(None),
         Err(RecordError::Missing(_)) => {
-            let mut record = empty(Verdict::Unknown);
+            let mut record = empty(RunVerdict::Unknown);
             record.reason = Some("it was interrupted: there is no results.json".to_owned());
             record
         }
@@ -116,7 +116,8 @@ pub(super) fn read_run(history: &Path, names_directory: bool) -> Result<Option<O
         record.reason = reason;
     }
     let is_contradiction = |check: &runner::results::Check| {
-        Verdict::from(&check.verdict) == Verdict::Invalid && check.name != runner::results::Check::DURABILITY
+        RunVerdict::from(&check.verdict) == RunVerdict::Invalid
+            && check.name != runner::results::Check::DURABILITY
     };
     let has_contradiction = record.details.checks.iter().any(is_contradiction)
         || failure.is_some_and(|failure| failure.kind() == "history");

@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-use model::{CI, Failure, Found, Limit, Limits, Unknown, Verdict};
+use model::{CI, Found, Limit, Limits, RaftViolation, SearchVerdict, Unknown};
 use raft::{Bug, Bugs};
 use report::exit::CliError;
 use report::signals::{is_interrupted, stop_on_signal};
@@ -61,10 +61,10 @@ fn control(limits: Limits<'_>, board: &Board) -> Search {
     for profile in CI {
         board.state(|| format!("control: {}", profile.name));
         match model::check(*profile, Bugs::none(), limits, &|_| {}).verdict {
-            Verdict::Valid => passed += 1,
+            SearchVerdict::Valid => passed += 1,
             // An interrupted profile has neither passed nor failed.
-            Verdict::Unknown(Unknown::Stopped(Limit::Interrupted)) => break,
-            Verdict::Invalid { .. } | Verdict::Unknown(_) => failed.push(profile.name),
+            SearchVerdict::Unknown(Unknown::Stopped(Limit::Interrupted)) => break,
+            SearchVerdict::Invalid { .. } | SearchVerdict::Unknown(_) => failed.push(profile.name),
         }
     }
     let found = failed.first().map(|first| Detection {
@@ -78,11 +78,11 @@ fn control(limits: Limits<'_>, board: &Board) -> Search {
 
 fn detection(found: &Found) -> Detection {
     let kind = match found.end {
-        Failure::Broken(_) => "invariant",
-        Failure::Halted(..) => "fenced",
-        Failure::Asserted(..) => "assertion",
-        Failure::NotLinearizable(_) => "history",
-        Failure::Stuck(_) => "stuck",
+        RaftViolation::Broken(_) => "invariant",
+        RaftViolation::Halted(..) => "fenced",
+        RaftViolation::Asserted(..) => "assertion",
+        RaftViolation::NotLinearizable(_) => "history",
+        RaftViolation::Stuck(_) => "stuck",
     };
     Detection {
         kind: kind.to_owned(),

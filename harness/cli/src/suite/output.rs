@@ -6,7 +6,7 @@ use std::time::Duration;
 use history::text::{count, table};
 use report::exit::{CliError, Exit};
 use report::formats::TestCase;
-use report::{TerminalSummary, Verdict, render};
+use report::{RunVerdict, TerminalSummary, render};
 use serde_json::{Value, json};
 
 use super::results::{Reduction, Results, Row, Search, Undetectable};
@@ -53,7 +53,7 @@ impl Report<'_> {
     /// which passes if nothing was found.
     pub(super) fn cases(&self) -> Vec<TestCase> {
         let case = |name: &str, search: &Search, passes: bool| {
-            let verdict = if passes { Verdict::Valid } else { Verdict::Invalid };
+            let verdict = if passes { RunVerdict::Valid } else { RunVerdict::Invalid };
             let reason = match &search.found {
                 Some(found) => found.to_string(),
                 None if passes => String::new(),
@@ -203,13 +203,13 @@ impl Report<'_> {
 
 /// Returns invalid if a run failed with no bug enabled. Otherwise returns unknown if the results are
 /// incomplete, for example because a bug wasn't found.
-fn verdict(results: &Results) -> Verdict {
+fn verdict(results: &Results) -> RunVerdict {
     if results.control.found.is_some() {
-        Verdict::Invalid
+        RunVerdict::Invalid
     } else if doubts(results).is_empty() {
-        Verdict::Valid
+        RunVerdict::Valid
     } else {
-        Verdict::Unknown
+        RunVerdict::Unknown
     }
 }
 
@@ -252,9 +252,9 @@ mod tests {
     #[test]
     fn interrupt_does_not_hide_a_failed_control() {
         let mut results = Results { doubts: vec!["stopped early".to_owned()], ..Results::default() };
-        assert_eq!(verdict(&results), Verdict::Unknown);
+        assert_eq!(verdict(&results), RunVerdict::Unknown);
 
         results.control.found = Some(Detection::default());
-        assert_eq!(verdict(&results), Verdict::Invalid);
+        assert_eq!(verdict(&results), RunVerdict::Invalid);
     }
 }

@@ -4,12 +4,12 @@ use std::fmt;
 
 use faulty_disk::model::{NameModel, Sector};
 use history::text::count;
-use report::{Coverage, Fact, Synopsis, Verdict};
+use report::{Coverage, Fact, RunVerdict, Synopsis};
 use serde::{Serialize, Serializer};
 
-use super::failure::Failure;
+use super::failure::FailureReport;
 use super::{Findings, States};
-use crate::args::{DATA, OUTPUT, Settings};
+use crate::args::{CrashSettings, DATA, OUTPUT};
 use crate::blindness::{Blindness, late_output};
 use crate::check::Checker;
 use crate::explore::Explored;
@@ -17,7 +17,7 @@ use crate::record::Recorded;
 use crate::states::CrashPointCounts;
 
 pub(super) struct Conclusion {
-    pub(super) verdict: Verdict,
+    pub(super) verdict: RunVerdict,
     /// The synopsis in one line, for `--json` and JUnit. None if the verdict is valid.
     pub(super) reason: Option<String>,
     pub(super) synopsis: Synopsis,
@@ -47,7 +47,7 @@ impl Serialize for Note {
 pub(super) fn conclude(
     recorded: &Recorded,
     findings: &Findings,
-    failures: &[Failure],
+    failures: &[FailureReport],
     states: &States,
     checker: &Checker<'_>,
 ) -> Conclusion {
@@ -61,10 +61,10 @@ pub(super) fn conclude(
         Synopsis::new(format!("the check passes after a power failure, in {}", states.describe()));
     let operations = count(recorded.recording.steps.len(), "file operation");
     synopsis.add_sentence(&format!("the program ran once, with {operations}"));
-    Conclusion { verdict: Verdict::Valid, reason: None, synopsis }
+    Conclusion { verdict: RunVerdict::Valid, reason: None, synopsis }
 }
 
-fn violation(failure: &Failure, states: &States, kinds: usize) -> Conclusion {
+fn violation(failure: &FailureReport, states: &States, kinds: usize) -> Conclusion {
     let share = |noun| format!("the check fails in {} of {}", states.failed, count(states.checked, noun));
     let mut synopsis = Synopsis::new(format!("after a power failure, {}", failure.symptom()));
     synopsis.add_sentence(&failure.explanation);
@@ -73,7 +73,7 @@ fn violation(failure: &Failure, states: &States, kinds: usize) -> Conclusion {
     let excerpt = if failure.message.is_empty() { &failure.ending } else { &failure.message };
     let for_example = if kinds > 1 { ", for example" } else { "" };
     let reason = format!("{}{for_example}: {excerpt}", share("state"));
-    Conclusion { verdict: Verdict::Invalid, reason: Some(reason), synopsis }
+    Conclusion { verdict: RunVerdict::Invalid, reason: Some(reason), synopsis }
 }
 
 fn doubt(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Option<Conclusion> {
@@ -136,11 +136,11 @@ fn unknown(headline: &str, detail: Option<&str>, hint: Option<&str>) -> Conclusi
     synopsis.add_sentence(detail.unwrap_or_default());
     synopsis.hint = hint.map(str::to_owned);
     let parts: Vec<&str> = [Some(headline), detail, hint].into_iter().flatten().collect();
-    Conclusion { verdict: Verdict::Unknown, reason: Some(parts.join("; ")), synopsis }
+    Conclusion { verdict: RunVerdict::Unknown, reason: Some(parts.join("; ")), synopsis }
 }
 
 /// Returns the numbers of checked crash points and states, and the kinds of state that the flags excluded.
-pub(super) fn coverage(settings: &Settings, explored: &Explored) -> Coverage {
+pub(super) fn coverage(settings: &CrashSettings, explored: &Explored) -> Coverage {
     let mut coverage = Coverage::default();
     if explored.checked == 0 {
         return coverage;

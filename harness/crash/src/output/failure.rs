@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 use super::Finding;
 use super::fix::describe_fix;
 use super::trace::{self, Trace};
-use crate::args::{DATA, OUTPUT, Settings};
+use crate::args::{CrashSettings, DATA, OUTPUT};
 use crate::explore::Example;
 use crate::fixes::AddedSync;
 use crate::record::Recorded;
@@ -18,7 +18,7 @@ use crate::recording::position;
 use crate::steps::{Action, Step};
 
 #[derive(Serialize)]
-pub(super) struct Failure {
+pub(super) struct FailureReport {
     /// The most informative line of the check's output.
     pub(super) message: String,
     pub(super) check_output: String,
@@ -67,16 +67,16 @@ impl MissingSync {
     }
 }
 
-/// Builds a `Failure` for each finding. Sets `same_as` if an earlier failure has the same cause.
+/// Builds a `FailureReport` for each finding. Sets `same_as` if an earlier failure has the same cause.
 pub(super) fn describe_all(
     findings: &[Finding],
-    settings: &Settings,
+    settings: &CrashSettings,
     recorded: &Recorded,
     run_directory: &Path,
-) -> Vec<Failure> {
-    let mut failures: Vec<Failure> = Vec::new();
+) -> Vec<FailureReport> {
+    let mut failures: Vec<FailureReport> = Vec::new();
     for (number, finding) in (1..).zip(findings) {
-        let mut failure = Failure::new(number, finding, settings, recorded, run_directory);
+        let mut failure = FailureReport::new(number, finding, settings, recorded, run_directory);
         let original = failures.iter().find(|earlier| earlier.has_same_cause(&failure));
         failure.same_as = original.map(|original| original.number);
         failures.push(failure);
@@ -84,19 +84,19 @@ pub(super) fn describe_all(
     failures
 }
 
-impl Failure {
+impl FailureReport {
     fn new(
         number: usize,
         finding: &Finding,
-        settings: &Settings,
+        settings: &CrashSettings,
         recorded: &Recorded,
         run_directory: &Path,
-    ) -> Failure {
+    ) -> FailureReport {
         let Example { point, outcome, check_failure, .. } = &finding.example;
         let directory = run_directory.join(format!("failure-{number}"));
         let [data, output] = ["data", "output"].map(|name| quote(&directory.join(name).to_string_lossy()));
         let lost_data = outcome.lost_data.iter().map(ToString::to_string);
-        Failure {
+        FailureReport {
             message: check_failure.message.clone(),
             check_output: check_failure.output.clone(),
             ending: check_failure.ending.to_string(),
@@ -119,7 +119,7 @@ impl Failure {
 
     /// True if both failures lose the same ops at the same crash point, and need the same syncs. Their
     /// messages can still differ: a lost write may leave a file either empty or zero-filled.
-    fn has_same_cause(&self, other: &Failure) -> bool {
+    fn has_same_cause(&self, other: &FailureReport) -> bool {
         self.after_op == other.after_op
             && self.lost_ops == other.lost_ops
             && self.missing_syncs == other.missing_syncs

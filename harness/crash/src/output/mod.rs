@@ -14,14 +14,14 @@ use std::path::{Path, PathBuf};
 use history::text::count;
 use report::exit::CliError;
 use report::render::without_controls;
-use report::{Kind, Outcome, RunDirectory, RunRecord, SavedEngine, Synopsis, Verdict};
+use report::{Kind, RunDirectory, RunOutcome, RunRecord, RunVerdict, SavedEngine, Synopsis};
 use serde::Serialize;
 
 use self::conclusions::{Conclusion, Note, conclude, coverage, notes};
-use self::failure::{Failure, MissingSync};
+use self::failure::{FailureReport, MissingSync};
 use self::fix::Fix;
 use self::trace::Row;
-use crate::args::Settings;
+use crate::args::CrashSettings;
 use crate::blindness::Blindness;
 use crate::check::Checker;
 use crate::commands::cannot;
@@ -72,7 +72,7 @@ pub(crate) struct Report {
     crash_points: CrashPointCounts,
     /// The number of check runs, including those that reduce failures and verify syncs.
     checks: usize,
-    failures: Vec<Failure>,
+    failures: Vec<FailureReport>,
     /// The syncs to add for all failures together.
     missing_syncs: Vec<MissingSync>,
     pub(crate) notes: Vec<Note>,
@@ -104,7 +104,7 @@ struct States {
 
 impl Report {
     pub(crate) fn new(
-        settings: &Settings,
+        settings: &CrashSettings,
         recorded: &Recorded,
         findings: &Findings,
         checker: &Checker<'_>,
@@ -119,12 +119,12 @@ impl Report {
 
         let mut record = RunRecord::new(SavedEngine::Crash, settings.seed, verdict);
         let problem = match verdict {
-            Verdict::Invalid => Some((Kind::Invariant, SIGNATURE)),
+            RunVerdict::Invalid => Some((Kind::Invariant, SIGNATURE)),
             // Report unconfirmed failures as undecided, because a check that hangs or is flaky may hide a
             // real bug.
-            Verdict::Unknown if states.failed > 0 => Some((Kind::Undecided, "the check did not decide")),
-            Verdict::Unknown => Some((Kind::Inconclusive, "the run proves too little")),
-            Verdict::Valid => None,
+            RunVerdict::Unknown if states.failed > 0 => Some((Kind::Undecided, "the check did not decide")),
+            RunVerdict::Unknown => Some((Kind::Inconclusive, "the run proves too little")),
+            RunVerdict::Valid => None,
         };
         if let Some((kind, signature)) = problem {
             let mut finding = report::Finding::new(kind, signature, reason.as_deref().unwrap_or_default());
@@ -160,11 +160,11 @@ impl Report {
         }
     }
 
-    /// Converts the report to the [`Outcome`] that `harness recheck` evaluates.
-    pub(crate) fn outcome(&self) -> Outcome {
+    /// Converts the report to the [`RunOutcome`] that `harness recheck` evaluates.
+    pub(crate) fn outcome(&self) -> RunOutcome {
         let shortfall = self.shortfall.as_ref().map(|why| report::Finding::new(Kind::Inconclusive, "", why));
         let finding = self.record.problems().next().cloned().or(shortfall);
-        let mut outcome = Outcome::default();
+        let mut outcome = RunOutcome::default();
         outcome.set_findings(finding);
         outcome.repeat.clone_from(&self.record.commands.repeat);
         outcome.directory = Some(self.directory.clone());
@@ -215,13 +215,14 @@ impl Report {
     }
 
     /// Returns the failures without their duplicates, the confirmed ones first.
-    fn distinct_failures(&self) -> Vec<&Failure> {
-        let mut distinct: Vec<&Failure> = self.failures.iter().filter(|one| one.same_as.is_none()).collect();
+    fn distinct_failures(&self) -> Vec<&FailureReport> {
+        let mut distinct: Vec<&FailureReport> =
+            self.failures.iter().filter(|one| one.same_as.is_none()).collect();
         distinct.sort_by_key(|failure| !failure.certain);
         distinct
     }
 
-    fn duplicates_of(&self, failure: &Failure) -> impl Iterator<Item = &Failure> {
+    fn duplicates_of(&self, failure: &FailureReport) -> impl Iterator<Item = &FailureReport> {
         let original = Some(failure.number);
         self.failures.iter().filter(move |other| other.same_as == original)
     }

@@ -5,13 +5,13 @@
 use history::text::count;
 use itertools::Itertools as _;
 use maud::{Html, html};
-use report::Verdict;
+use report::RunVerdict;
 use report::page::{coverage_card, frame, plain_line};
 use report::render::abridged;
 use report::words::truncate;
 
 use super::Report;
-use super::failure::Failure;
+use super::failure::FailureReport;
 use super::trace::{Mark, Row};
 
 /// The number of trace rows shown before the reader expands the trace. They fit on the report's first screen.
@@ -27,7 +27,7 @@ impl Report {
     pub(super) fn page(&self) -> String {
         let hint = self.synopsis.hint.as_ref().map(|hint| format!("{}.", capitalized(hint)));
         let sentences = self.synopsis.sentences.iter().chain(&hint).join(" ");
-        let is_invalid = self.record.verdict == Verdict::Invalid;
+        let is_invalid = self.record.verdict == RunVerdict::Invalid;
         let content = html! {
             p.sentence { (line(&sentences)) }
             (self.fix_card())
@@ -90,7 +90,7 @@ impl Report {
         }
     }
 
-    fn failure_card(&self, failure: &Failure) -> Html {
+    fn failure_card(&self, failure: &FailureReport) -> Html {
         html! {
             div.card.failure {
                 div {
@@ -128,9 +128,9 @@ impl Report {
     /// Renders the card with the run's statistics: failed states, recorded ops and the crash model.
     fn figures(&self) -> Html {
         let (mood, failed) = match (self.record.verdict, self.states.failed) {
-            (Verdict::Valid, _) => ("good", "None".to_owned()),
+            (RunVerdict::Valid, _) => ("good", "None".to_owned()),
             (_, 0) => ("", "None".to_owned()),
-            (Verdict::Invalid, failed) => ("bad", failed.to_string()),
+            (RunVerdict::Invalid, failed) => ("bad", failed.to_string()),
             (_, failed) => ("warning", failed.to_string()),
         };
         let figures = [
@@ -153,7 +153,7 @@ impl Report {
     }
 }
 
-fn check_output(failure: &Failure) -> Html {
+fn check_output(failure: &FailureReport) -> Html {
     let output = failure.check_output.lines().map(line).join("\n");
     html! {
         h3 {

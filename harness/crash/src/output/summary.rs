@@ -5,10 +5,10 @@ use history::text::{count, table};
 use itertools::Itertools as _;
 use report::render::Lines;
 use report::words::quote;
-use report::{RunDirectory, TerminalSummary, Verdict};
+use report::{RunDirectory, RunVerdict, TerminalSummary};
 
 use super::Report;
-use super::failure::Failure;
+use super::failure::FailureReport;
 use super::trace::{Mark, Row};
 
 /// The target number of summary rows for the trace and the list of fsyncs together.
@@ -28,7 +28,7 @@ impl Report {
         if let Some(hint) = &self.synopsis.hint {
             summary.field("hint", hint);
         }
-        if self.record.verdict == Verdict::Invalid {
+        if self.record.verdict == RunVerdict::Invalid {
             self.add_failures(&mut summary);
         } else {
             for note in &self.notes {
@@ -75,13 +75,13 @@ impl Report {
             self.add_details(&mut out, failure);
         }
         // Print the notes here only for an invalid run. For other verdicts, the summary includes them.
-        if self.record.verdict == Verdict::Invalid {
+        if self.record.verdict == RunVerdict::Invalid {
             self.notes.iter().for_each(|note| out.add(note));
         }
         out.to_string()
     }
 
-    fn add_details(&self, out: &mut Lines, failure: &Failure) {
+    fn add_details(&self, out: &mut Lines, failure: &FailureReport) {
         let doubt = if failure.certain { "" } else { ", not confirmed" };
         for alike in [failure].into_iter().chain(self.duplicates_of(failure)) {
             let states = count(alike.states, "state");

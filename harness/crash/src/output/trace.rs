@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use faulty_disk::model::{Op, Outcome};
+use faulty_disk::model::{CrashOutcome, Op};
 use history::text::count;
 use itertools::Itertools as _;
 
@@ -144,7 +144,7 @@ impl Trace {
     }
 }
 
-fn fate(outcome: &Outcome, at: usize) -> Mark {
+fn fate(outcome: &CrashOutcome, at: usize) -> Mark {
     let number = at as u64 + 1;
     if outcome.torn_ops.contains(&number) {
         Mark::Torn

@@ -35,13 +35,13 @@ mod tests;
 mod variation;
 mod workloads;
 
-pub(crate) use check::{Counts, Results, SetFigures, Stall, Verdict, check, is_write};
+pub(crate) use check::{Counts, DriverVerdict, Results, SetFigures, Stall, check, is_write};
 pub(crate) use journal::{Entry, Fate, Sent, Traffic};
 pub(crate) use place::{Event, Notice, Observer, Place};
 pub(crate) use record::{Ending, Finding, PlainHistory, Record, lines};
 pub(crate) use run::run;
 pub(crate) use script::{Fault, PlannedFault, PlannedOp, Script};
-pub(crate) use settings::{Distribution, FaultKind, Settings};
+pub(crate) use settings::{Distribution, DriverSettings, FaultKind};
 pub(crate) use variation::{Choice, Variation};
 pub(crate) use workloads::{Topology, Workload};
 

@@ -6,11 +6,11 @@ use std::process::ExitStatus;
 
 use crate::driver::script::Fault;
 
-/// Hosts the nodes and provides the clock. A node is identified by its index in [`Settings::nodes`].
+/// Hosts the nodes and provides the clock. A node is identified by its index in [`DriverSettings::nodes`].
 ///
 /// Dropping a `Place` kills all of its nodes.
 ///
-/// [`Settings::nodes`]: crate::driver::Settings::nodes
+/// [`DriverSettings::nodes`]: crate::driver::DriverSettings::nodes
 pub(crate) trait Place {
     /// Returns the nanoseconds since this `Place` was created.
     fn now(&self) -> u64;

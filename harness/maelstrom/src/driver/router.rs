@@ -17,7 +17,7 @@ use crate::driver::journal::Fate;
 use crate::driver::message::{Address, Message};
 use crate::driver::random::{Stream, real, whole};
 use crate::driver::script::Fault;
-use crate::driver::settings::{Distribution, Settings};
+use crate::driver::settings::{Distribution, DriverSettings};
 
 /// The placeholder arrival time of a held message.
 const HELD: u64 = u64::MAX;
@@ -55,7 +55,7 @@ pub(crate) struct Route {
 }
 
 pub(crate) struct Router<'a> {
-    settings: &'a Settings,
+    settings: &'a DriverSettings,
     /// The packets in flight, ordered by arrival time and then by sequence number.
     in_flight: BTreeMap<(u64, u64), Packet>,
     packets: u64,
@@ -75,7 +75,7 @@ pub(crate) struct Router<'a> {
 }
 
 impl<'a> Router<'a> {
-    pub(crate) fn new(settings: &'a Settings) -> Router<'a> {
+    pub(crate) fn new(settings: &'a DriverSettings) -> Router<'a> {
         let (in_flight, links, faults, held, last_kinds) = Default::default();
         let activity = (0, vec![0; settings.nodes.len()]);
         let releases = Stream::Release.of(settings.seed);
@@ -106,7 +106,7 @@ impl<'a> Router<'a> {
             return [Some(route), None];
         }
 
-        let Settings { seed, latency, distribution, nodes, .. } = self.settings;
+        let DriverSettings { seed, latency, distribution, nodes, .. } = self.settings;
         let number = |address| match address {
             Address::Node(position) | Address::Client(position) => position,
             Address::Service(service) => nodes.len() + service as usize,

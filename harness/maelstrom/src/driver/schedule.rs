@@ -12,7 +12,7 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::driver::random::Stream;
 use crate::driver::script::{Fault, PlannedFault, Script};
-use crate::driver::settings::{FaultKind, Settings};
+use crate::driver::settings::{DriverSettings, FaultKind};
 use crate::driver::{MILLISECOND, SECOND};
 
 /// The kinds and intensity of the faults in a schedule.
@@ -43,7 +43,7 @@ const CALM_END: u64 = 2 * SECOND;
 impl Script {
     /// Generates a schedule from all configured fault kinds, at their default intensity. The workload
     /// generates the ops.
-    pub(crate) fn draw(settings: &Settings) -> Script {
+    pub(crate) fn draw(settings: &DriverSettings) -> Script {
         let kinds = settings.nemesis.clone();
         let mix = Mix {
             kinds,
@@ -61,7 +61,7 @@ impl Script {
 
     /// Generates a schedule from a random subset of the fault kinds, with random intensity and variants. One
     /// fault can mask a bug that another would reveal, so this finds more bugs over many seeds.
-    pub(crate) fn draw_mixed(settings: &Settings) -> Script {
+    pub(crate) fn draw_mixed(settings: &DriverSettings) -> Script {
         let rng = &mut Stream::Faults.of(settings.seed);
         let mut kinds = settings.nemesis.clone();
         kinds.shuffle(rng);
@@ -99,7 +99,7 @@ impl Script {
 }
 
 impl Mix {
-    fn script(&self, settings: &Settings, rng: &mut ChaCha8Rng) -> Script {
+    fn script(&self, settings: &DriverSettings, rng: &mut ChaCha8Rng) -> Script {
         let Mix { percent, max_delay, end, .. } = *self;
         let mut faults = Vec::new();
         let mut sequential = Vec::new();
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn node_faults_are_sequential_and_within_the_time_limit() {
-        let mut settings = Settings::new(Workload::LinKv, 5);
+        let mut settings = DriverSettings::new(Workload::LinKv, 5);
         settings.nemesis = vec![FaultKind::Partition, FaultKind::Pause, FaultKind::Kill];
         settings.nemesis_interval = SECOND;
         let faults = Script::draw(&settings).faults;

@@ -11,7 +11,7 @@ use crate::driver::workloads::{Topology, Workload};
 /// The parameters that determine a run, apart from the program under test. Times are in nanoseconds.
 #[derive(Clone, PartialEq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a setting of its own")]
-pub(crate) struct Settings {
+pub(crate) struct DriverSettings {
     /// The seed for all random choices.
     pub(crate) seed: u64,
     /// The workload, which defines the ops and how their results are checked.
@@ -59,7 +59,7 @@ pub(crate) struct Settings {
     pub(crate) needs_progress: bool,
     /// True if clients continue after the time limit until the cluster has recovered from its faults.
     pub(crate) awaits_recovery: bool,
-    /// The settings that [`Settings::varied`] randomizes.
+    /// The settings that [`DriverSettings::varied`] randomizes.
     pub(crate) choices: Vec<Choice>,
     /// True if `lin-kv` writes only unique values, and reads its keys back after faults to expose lost
     /// writes.
@@ -70,10 +70,10 @@ pub(crate) struct Settings {
     pub(crate) init_delay: u64,
 }
 
-impl Settings {
+impl DriverSettings {
     /// The defaults for this workload on the nodes `n0`, `n1` and so on.
-    pub(crate) fn new(workload: Workload, node_count: u16) -> Settings {
-        Settings {
+    pub(crate) fn new(workload: Workload, node_count: u16) -> DriverSettings {
+        DriverSettings {
             seed: 0,
             workload,
             nodes: (0..node_count).map(NodeId).collect(),

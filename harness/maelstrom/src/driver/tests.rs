@@ -9,8 +9,8 @@ use history::NodeId;
 use serde_json::{Value, json};
 
 use crate::driver::{
-    Entry, Event, Fate, Fault, FaultKind, MILLISECOND, Place, PlannedFault, Record, Results, SECOND, Script,
-    Sent, Settings, Workload, check, run,
+    DriverSettings, Entry, Event, Fate, Fault, FaultKind, MILLISECOND, Place, PlannedFault, Record, Results,
+    SECOND, Script, Sent, Workload, check, run,
 };
 
 const GOSSIP_INTERVAL: u64 = 500 * MILLISECOND;
@@ -138,8 +138,8 @@ impl Place for Gossip {
     }
 }
 
-fn settings(seed: u64, nemesis: &[FaultKind]) -> Settings {
-    let mut settings = Settings::new(Workload::Broadcast, 3);
+fn settings(seed: u64, nemesis: &[FaultKind]) -> DriverSettings {
+    let mut settings = DriverSettings::new(Workload::Broadcast, 3);
     settings.seed = seed;
     settings.nemesis = nemesis.to_vec();
     settings.time_limit = 20 * SECOND;
@@ -148,7 +148,7 @@ fn settings(seed: u64, nemesis: &[FaultKind]) -> Settings {
     settings
 }
 
-fn play(settings: &Settings, script: &Script, retry: bool) -> (Record, Results) {
+fn play(settings: &DriverSettings, script: &Script, retry: bool) -> (Record, Results) {
     let record = run(settings, script, &mut Gossip { retry, ..Gossip::default() }, &mut ()).unwrap();
     let results = check(settings, &record, &Budget::default());
     (record, results)

@@ -9,7 +9,7 @@ use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
 use crate::driver::random::Stream;
-use crate::driver::settings::{Distribution, FaultKind, Settings};
+use crate::driver::settings::{Distribution, DriverSettings, FaultKind};
 use crate::driver::workloads::Workload;
 use crate::driver::{MILLISECOND, SECOND};
 
@@ -18,19 +18,19 @@ use crate::driver::{MILLISECOND, SECOND};
 pub(crate) enum Choice {
     /// The number of nodes in the cluster.
     NodeCount,
-    /// [`Settings::concurrency`].
+    /// [`DriverSettings::concurrency`].
     Concurrency,
-    /// [`Settings::rate`].
+    /// [`DriverSettings::rate`].
     Rate,
-    /// [`Settings::time_limit`].
+    /// [`DriverSettings::time_limit`].
     TimeLimit,
-    /// [`Settings::latency`].
+    /// [`DriverSettings::latency`].
     Latency,
-    /// [`Settings::distribution`].
+    /// [`DriverSettings::distribution`].
     Distribution,
-    /// [`Settings::nemesis_interval`].
+    /// [`DriverSettings::nemesis_interval`].
     Interval,
-    /// [`Settings::reads_back`], [`Settings::min_timeout`] and [`Settings::init_delay`].
+    /// [`DriverSettings::reads_back`], [`DriverSettings::min_timeout`] and [`DriverSettings::init_delay`].
     Clients,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Variation {
 impl Variation {
     /// Samples every setting from the seed, even those that a flag fixes, so that such a flag doesn't shift
     /// the other random choices.
-    pub(crate) fn draw(settings: &Settings) -> Variation {
+    pub(crate) fn draw(settings: &DriverSettings) -> Variation {
         let rng = &mut Stream::Settings.of(settings.seed);
         let drawn_count = one_of(rng, [3, 3, 3, 5]);
         let is_open = settings.choices.contains(&Choice::NodeCount);
@@ -81,8 +81,8 @@ impl Variation {
         }
     }
 
-    /// Applies the generated values to the settings that are listed in [`Settings::choices`].
-    pub(crate) fn apply(&self, settings: &mut Settings) {
+    /// Applies the generated values to the settings that are listed in [`DriverSettings::choices`].
+    pub(crate) fn apply(&self, settings: &mut DriverSettings) {
         for choice in settings.choices.clone() {
             match choice {
                 Choice::NodeCount => settings.nodes.truncate(self.node_count.max(1).into()),
@@ -99,17 +99,17 @@ impl Variation {
                     settings.min_timeout = timeout.map_or(0, u64::from) * MILLISECOND;
                     settings.init_delay = u64::from(self.init_delay_ms) * MILLISECOND;
                 }
-                // A `Variation` doesn't store these two settings. `Settings::varied` samples them.
+                // A `Variation` doesn't store these two settings. `DriverSettings::varied` samples them.
                 Choice::TimeLimit | Choice::Interval => {}
             }
         }
     }
 }
 
-impl Settings {
-    /// Returns a copy in which each setting in [`Settings::choices`] is generated from the seed.
+impl DriverSettings {
+    /// Returns a copy in which each setting in [`DriverSettings::choices`] is generated from the seed.
     #[must_use]
-    pub(crate) fn varied(&self) -> Settings {
+    pub(crate) fn varied(&self) -> DriverSettings {
         let mut varied = self.clone();
         Variation::draw(self).apply(&mut varied);
 
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn only_listed_settings_vary() {
-        let mut settings = Settings::new(Workload::LinKv, 5);
+        let mut settings = DriverSettings::new(Workload::LinKv, 5);
         assert_eq!(settings.varied(), settings);
 
         settings.choices = vec![Choice::Latency];
@@ -150,7 +150,7 @@ mod tests {
             settings.seed = seed;
             let varied = settings.varied();
             latencies.insert(varied.latency);
-            assert_eq!(Settings { latency: 0, ..varied }, settings);
+            assert_eq!(DriverSettings { latency: 0, ..varied }, settings);
         }
         assert_eq!(latencies.len(), 4);
     }

@@ -7,12 +7,12 @@ use history::Edn;
 use itertools::Itertools as _;
 
 use super::PERCENTILES;
-use crate::driver::{Counts, Record, Results, SetFigures, Settings, Verdict};
+use crate::driver::{Counts, DriverSettings, DriverVerdict, Record, Results, SetFigures};
 
 /// A formatted EDN keyword and its value. The value may span several lines.
 type Pair = (String, String);
 
-pub(super) fn results(settings: &Settings, record: &Record, results: &Results) -> String {
+pub(super) fn results(settings: &DriverSettings, record: &Record, results: &Results) -> String {
     let by_f = results.by_f.iter().map(|(f, counts)| pair(f, map(stats(counts, counts.ok > 0))));
     let all_succeed = results.by_f.iter().all(|(f, counts)| counts.ok > 0 || f == "crash");
     let stats = [stats(&results.ops, all_succeed), vec![pair("by-f", map(by_f.collect()))]].concat();
@@ -79,11 +79,11 @@ fn set(figures: &SetFigures) -> Vec<Pair> {
     pairs
 }
 
-fn validity(verdict: &Verdict) -> &'static str {
+fn validity(verdict: &DriverVerdict) -> &'static str {
     match verdict {
-        Verdict::Valid => "true",
-        Verdict::Invalid(_) => "false",
-        Verdict::Unknown(_) => ":unknown",
+        DriverVerdict::Valid => "true",
+        DriverVerdict::Invalid(_) => "false",
+        DriverVerdict::Unknown(_) => ":unknown",
     }
 }
 

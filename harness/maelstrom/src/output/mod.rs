@@ -25,7 +25,8 @@ pub(crate) use self::text::{announcement, print};
 use crate::challenges::Grade;
 use crate::coverage::{coverage, has_peer_messages};
 use crate::driver::{
-    Counts, Ending, FaultKind, Finding, PlainHistory, Record, Results, Script, SetFigures, Traffic, Verdict,
+    Counts, DriverVerdict, Ending, FaultKind, Finding, PlainHistory, Record, Results, Script, SetFigures,
+    Traffic,
 };
 use crate::test::Test;
 
@@ -118,20 +119,21 @@ pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<
     }
     let targets = test.targets.map_or_default(|targets| targets.grade(record, results));
     if let Some(Grade { name, unit, value, below, .. }) = targets.iter().find(|grade| !grade.met)
-        && results.verdict == Verdict::Valid
+        && results.verdict == DriverVerdict::Valid
     {
         let sentence = format!(
             "the results are correct, but a target was missed: {name} {value:.1}{unit}, not below {below}{unit}"
         );
-        results.verdict = Verdict::Invalid(Finding::new("target", sentence));
+        results.verdict = DriverVerdict::Invalid(Finding::new("target", sentence));
     }
 
     let cuts_links = |kind: &FaultKind| matches!(kind, FaultKind::Partition | FaultKind::Isolate);
     if test.settings.nodes.len() == 1
         && test.settings.nemesis.iter().any(cuts_links)
-        && results.verdict == Verdict::Valid
+        && results.verdict == DriverVerdict::Valid
     {
-        results.verdict = Verdict::Unknown("a partition needs at least 2 nodes; set --node-count".to_owned());
+        results.verdict =
+            DriverVerdict::Unknown("a partition needs at least 2 nodes; set --node-count".to_owned());
     }
     targets
 }
@@ -178,14 +180,15 @@ impl Report {
         coverage: Coverage,
     ) -> Report {
         let journal = &record.journal;
-        let finding = if let Verdict::Invalid(finding) = &results.verdict { Some(finding) } else { None };
+        let finding =
+            if let DriverVerdict::Invalid(finding) = &results.verdict { Some(finding) } else { None };
         let stricter = results.stricter.iter().filter(|stricter| Some(*stricter) != finding);
         let other_findings = results.findings().skip(1).filter(|other| !results.stricter.contains(other));
         let latency = |percentile: usize| Some((percentile, results.set.as_ref()?.latency(percentile)?));
 
         let mut remarks = results.remarks.clone();
         remarks.extend(stall_note(results));
-        if results.verdict == Verdict::Valid {
+        if results.verdict == DriverVerdict::Valid {
             remarks.extend(idle_faults(test, record).map(str::to_owned));
         }
         let lost = results.set.as_ref().map(|set| set.lost.len());
@@ -241,18 +244,18 @@ impl Report {
 }
 
 /// Converts a Maelstrom verdict into the engine-independent verdict, dropping the reason.
-fn typed(verdict: &Verdict) -> report::Verdict {
+fn typed(verdict: &DriverVerdict) -> report::RunVerdict {
     match verdict {
-        Verdict::Valid => report::Verdict::Valid,
-        Verdict::Invalid(_) => report::Verdict::Invalid,
-        Verdict::Unknown(_) => report::Verdict::Unknown,
+        DriverVerdict::Valid => report::RunVerdict::Valid,
+        DriverVerdict::Invalid(_) => report::RunVerdict::Invalid,
+        DriverVerdict::Unknown(_) => report::RunVerdict::Unknown,
     }
 }
 
 /// Returns a note if the cluster stopped serving requests. Returns `None` if the run is already invalid.
 pub(crate) fn stall_note(results: &Results) -> Option<String> {
     let stall = results.stall.as_ref().filter(|stall| stall.is_notable)?;
-    let has_failed = matches!(results.verdict, Verdict::Invalid(_));
+    let has_failed = matches!(results.verdict, DriverVerdict::Invalid(_));
     (!has_failed).then(|| stall.sentence.clone())
 }
 

@@ -4,7 +4,7 @@ use nemesis::{Grudge, Link, NodeId, Time};
 use report::{Coverage, Finding, InjectedFault, Kind, RunDirectory, RunRecord, SavedEngine, Targets};
 
 use super::{seconds, typed};
-use crate::driver::{Fault, PlannedFault, Record, Results, Verdict};
+use crate::driver::{DriverVerdict, Fault, PlannedFault, Record, Results};
 use crate::test::Test;
 
 pub(super) fn new(
@@ -17,7 +17,7 @@ pub(super) fn new(
     let mut record = RunRecord::new(SavedEngine::Maelstrom, test.settings.seed, typed(&results.verdict));
     record.reason = results.verdict.reason().map(str::to_owned);
     record.findings = results.findings().map(|broken| crate::finding::convert(broken, run)).collect();
-    if let Verdict::Unknown(why) = &results.verdict {
+    if let DriverVerdict::Unknown(why) = &results.verdict {
         record.add_finding(Finding::new(Kind::Undecided, "the run has no verdict", why));
     }
     // Store null if the case can't be serialized. `harness recheck` then falls back to the saved command

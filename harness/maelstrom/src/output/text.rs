@@ -4,7 +4,7 @@ use history::text::count as counted;
 use itertools::Itertools as _;
 use report::exit::CliError;
 use report::render::Lines;
-use report::{RunDirectory, Synopsis, TerminalSummary, Verdict};
+use report::{RunDirectory, RunVerdict, Synopsis, TerminalSummary};
 
 use super::{Report, seconds};
 use crate::challenges::Grade;
@@ -38,7 +38,7 @@ pub(crate) fn announcement(test: &Test, seeds: &str) -> String {
 /// line, because scripts look for it.
 pub(crate) fn print(
     test: &Test,
-    verdict: Verdict,
+    verdict: RunVerdict,
     details: &str,
     summary: &TerminalSummary,
 ) -> Result<(), CliError> {
@@ -46,11 +46,11 @@ pub(crate) fn print(
     if test.is_drop_in { test.output.print(final_line(verdict)) } else { Ok(()) }
 }
 
-fn final_line(verdict: Verdict) -> &'static str {
+fn final_line(verdict: RunVerdict) -> &'static str {
     match verdict {
-        Verdict::Valid => "Everything looks good!\n",
-        Verdict::Invalid => "Analysis invalid!\n",
-        Verdict::Unknown => "Errors occurred during analysis, but no anomalies found.\n",
+        RunVerdict::Valid => "Everything looks good!\n",
+        RunVerdict::Invalid => "Analysis invalid!\n",
+        RunVerdict::Unknown => "Errors occurred during analysis, but no anomalies found.\n",
     }
 }
 
@@ -62,7 +62,7 @@ impl Report {
 
     /// Returns the terminal summary of this run. `verdict` is the overall verdict for all seeds, and
     /// `reduction` is a sentence about how far the case was reduced.
-    pub(crate) fn summary(&self, verdict: Verdict, reduction: Option<&str>) -> TerminalSummary {
+    pub(crate) fn summary(&self, verdict: RunVerdict, reduction: Option<&str>) -> TerminalSummary {
         let mut out = TerminalSummary::new(verdict);
         out.finding(self.record.verdict, &self.synopsis());
         if let Some(sentence) = reduction {
@@ -78,19 +78,19 @@ impl Report {
         // Show the statistics that people compare when they solve a challenge.
         let is_shown = |name: &str| match name {
             "target" => true,
-            "messages" | "latency" => self.targets.is_empty() && self.record.verdict == Verdict::Valid,
+            "messages" | "latency" => self.targets.is_empty() && self.record.verdict == RunVerdict::Valid,
             _ => false,
         };
         for (name, text) in self.figures().into_iter().filter(|(name, _)| is_shown(name)) {
             out.field(name, text);
         }
-        if self.record.verdict == Verdict::Valid {
+        if self.record.verdict == RunVerdict::Valid {
             out.coverage(&self.record.coverage);
         }
         self.remarks.iter().for_each(|remark| out.field("note", remark));
 
         out.file_of_run("report", &self.directory, RunDirectory::PAGE);
-        if self.record.verdict != Verdict::Valid {
+        if self.record.verdict != RunVerdict::Valid {
             out.file_of_run("logs", &self.directory, "node-logs");
         }
         out.command("repeat", &self.record.commands.repeat);

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use virtual_time::{End, Program};
 
 use crate::driver::{
-    Ending, Finding, MILLISECOND, Notice, Observer, Record, Results, Script, Settings, Verdict,
+    DriverSettings, DriverVerdict, Ending, Finding, MILLISECOND, Notice, Observer, Record, Results, Script,
 };
 use crate::search::place::{Ended, Meter, VirtualPlace};
 
@@ -32,7 +32,7 @@ type RealRun<'a> = &'a (dyn Fn(&Case) -> io::Result<Record> + Sync);
 pub(crate) struct Subject<'a> {
     program: &'a Program,
     scratch: &'a Path,
-    check: &'a (dyn Fn(&Settings, &Record) -> Results + Sync),
+    check: &'a (dyn Fn(&DriverSettings, &Record) -> Results + Sync),
     stop: &'a AtomicBool,
     has_budget: bool,
     pub(crate) real_run: Option<RealRun<'a>>,
@@ -45,7 +45,7 @@ impl<'a> Subject<'a> {
     pub(crate) fn new(
         program: &'a Program,
         scratch: &'a Path,
-        check: &'a (dyn Fn(&Settings, &Record) -> Results + Sync),
+        check: &'a (dyn Fn(&DriverSettings, &Record) -> Results + Sync),
         stop: &'a AtomicBool,
     ) -> Subject<'a> {
         Subject { program, scratch, check, stop, has_budget: false, real_run: None }
@@ -116,7 +116,7 @@ impl Observer for Budget<'_> {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Case {
     /// The settings, including the seed.
-    pub(crate) settings: Settings,
+    pub(crate) settings: DriverSettings,
     /// The ops and faults.
     pub(crate) script: Script,
 }
@@ -144,7 +144,7 @@ pub(crate) struct Run {
 impl Case {
     /// Generates the case for a seed. The seed picks a mix of the configured faults, and values for the
     /// settings that aren't fixed.
-    pub(crate) fn of_seed(settings: &Settings, seed: u64) -> Case {
+    pub(crate) fn of_seed(settings: &DriverSettings, seed: u64) -> Case {
         let mut settings = settings.clone();
         settings.seed = seed;
         let settings = settings.varied();
@@ -152,7 +152,7 @@ impl Case {
     }
 
     /// A case with exactly these settings, ops and faults.
-    pub(crate) fn new(settings: Settings, script: Script) -> Case {
+    pub(crate) fn new(settings: DriverSettings, script: Script) -> Case {
         Case { settings, script }
     }
 
@@ -223,7 +223,7 @@ impl Run {
     /// Returns the violation behind the verdict, or `None` if the run is not invalid.
     pub(crate) fn finding(&self) -> Option<&Finding> {
         match &self.results.verdict {
-            Verdict::Invalid(finding) => Some(finding),
+            DriverVerdict::Invalid(finding) => Some(finding),
             _ => None,
         }
     }

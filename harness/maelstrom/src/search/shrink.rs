@@ -12,7 +12,7 @@ use std::io;
 
 use engine::{Reducer, Reducible};
 
-use crate::driver::{Finding, MILLISECOND, Observer as _, PlannedOp, Record, SECOND, Settings};
+use crate::driver::{DriverSettings, Finding, MILLISECOND, Observer as _, PlannedOp, Record, SECOND};
 use crate::search::case::{Case, Run, Subject};
 
 /// The budget for all runs of one reduction, in traced system calls. This is a few minutes on one core.
@@ -75,7 +75,7 @@ pub(crate) fn shrink(
 
 impl Case {
     /// Returns the case that repeats the ops and faults of a run, including the ops after its time limit.
-    pub(crate) fn replaying(settings: &Settings, record: &Record) -> Case {
+    pub(crate) fn replaying(settings: &DriverSettings, record: &Record) -> Case {
         let mut case = Case { settings: settings.clone(), script: record.script.clone() };
         for planned in &mut case.script.faults {
             planned.until = planned.until.min(settings.time_limit);

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::case::lossy_path;
 use crate::course::MAJORITY_TIME;
-use crate::driver::{MILLISECOND, SECOND, Script, Settings, Variation};
+use crate::driver::{DriverSettings, MILLISECOND, SECOND, Script, Variation};
 use crate::search::Case;
 use crate::test::Test;
 
@@ -98,7 +98,7 @@ impl SeedArgs {
     /// `count` are the values of `--seed` and `--test-count`.
     pub(crate) fn check(
         &self,
-        settings: &Settings,
+        settings: &DriverSettings,
         seed: Option<u64>,
         count: u64,
     ) -> Result<Option<Seeds>, CliError> {
@@ -230,7 +230,7 @@ impl CaseFile {
         Ok(quote(&path.strip_prefix(here).unwrap_or(&path).to_string_lossy()))
     }
 
-    pub(super) fn read(path: &Path, settings: &Settings) -> Result<CaseFile, CliError> {
+    pub(super) fn read(path: &Path, settings: &DriverSettings) -> Result<CaseFile, CliError> {
         let usage_error =
             |why: &dyn std::fmt::Display| CliError::usage(format_args!("--replay {}: {why}", path.display()));
         let text = history::read_text(path).map_err(|error| usage_error(&error))?;

@@ -29,7 +29,7 @@ pub(crate) use self::args::{CaseFile, SeedArgs, Seeds};
 use self::save::Saved;
 use self::trials::{Trial, Trials};
 pub(crate) use self::variations::{save_finding, variations};
-use crate::driver::Verdict;
+use crate::driver::DriverVerdict;
 use crate::output;
 use crate::test::Test;
 
@@ -124,8 +124,8 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
     let mut shown_run = None;
     if let Some(mut trial) = shown {
         let doubts = series.summary().doubts();
-        if trial.run.results.verdict == Verdict::Valid && !doubts.is_empty() {
-            trial.run.results.verdict = Verdict::Unknown(doubts.join("; "));
+        if trial.run.results.verdict == DriverVerdict::Valid && !doubts.is_empty() {
+            trial.run.results.verdict = DriverVerdict::Unknown(doubts.join("; "));
         }
         let seed = trial.seed;
         let finding = trial.run.finding().cloned();
@@ -187,7 +187,7 @@ fn print(
                 summary.notes().iter().for_each(|note| terminal.field("note", note));
                 summary.point_to_report(&mut terminal, "all runs");
             }
-            if trials.seeds.replay.is_some() && summary.verdict() != report::Verdict::Invalid {
+            if trials.seeds.replay.is_some() && summary.verdict() != report::RunVerdict::Invalid {
                 terminal.field("note", DIVERGED);
             }
             (terminal, saved.details())

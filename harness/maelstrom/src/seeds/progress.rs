@@ -6,7 +6,7 @@ use report::exit::CliError;
 
 use super::trials::Trials;
 use crate::course::{self, MAJORITY_TIME, RequiredProgress};
-use crate::driver::{Ending, Finding, PlannedFault, Record, SECOND, Stall, Verdict, Workload};
+use crate::driver::{DriverVerdict, Ending, Finding, PlannedFault, Record, SECOND, Stall, Workload};
 use crate::search::{Case, Run};
 
 /// If the majority side of a partition stalls, the first rerun extends the partition by this much.
@@ -53,7 +53,7 @@ impl Trials<'_> {
 
         let is_same_stall = |stall: &Stall| stall.since < case.settings.time_limit;
         let is_stuck = longer.results.stall.as_ref().is_some_and(is_same_stall)
-            && longer.results.verdict != Verdict::Valid;
+            && longer.results.verdict != DriverVerdict::Valid;
         if is_stuck || longer.finding().is_some_and(|finding| finding.rule != "no-progress") {
             return Ok((longer_case, longer));
         }
@@ -121,7 +121,7 @@ impl Trials<'_> {
             }
         }
         let (long_case, mut long) = run_with(course::extended(faults, partition, MAJORITY_TIME))?;
-        if long.results.verdict == Verdict::Valid
+        if long.results.verdict == DriverVerdict::Valid
             && let Some(mut finding) = duty.check(&long.record)
         {
             finding.sentence += if has_served_before {
@@ -129,8 +129,8 @@ impl Trials<'_> {
             } else {
                 "; without the earlier faults, they do"
             };
-            long.results.verdict = Verdict::Invalid(finding);
+            long.results.verdict = DriverVerdict::Invalid(finding);
         }
-        Ok((long.results.verdict != Verdict::Valid).then_some((long_case, long)))
+        Ok((long.results.verdict != DriverVerdict::Valid).then_some((long_case, long)))
     }
 }

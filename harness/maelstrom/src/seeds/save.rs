@@ -8,7 +8,7 @@ use itertools::Itertools as _;
 use report::exit::CliError;
 use report::render::Lines;
 use report::signals::stop_on_signal;
-use report::{Board, Example, RunDirectory, TerminalSummary, Verdict};
+use report::{Board, Example, RunDirectory, RunVerdict, TerminalSummary};
 use serde_json::{Value, json};
 
 use super::args::CaseFile;
@@ -60,7 +60,7 @@ impl Saved {
     }
 
     /// Returns the terminal summary of this run. `verdict` is the overall verdict for all seeds.
-    pub(super) fn summary(&self, verdict: Verdict) -> TerminalSummary {
+    pub(super) fn summary(&self, verdict: RunVerdict) -> TerminalSummary {
         let reduction = self.reduced.as_ref().map(|Reduced { case, sentence, .. }| {
             let steps = steps(case);
             let shown = if steps.len() <= MAX_STEPS_IN_SUMMARY { &steps[..] } else { &[] };

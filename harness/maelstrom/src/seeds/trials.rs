@@ -10,11 +10,11 @@ use report::exit::CliError;
 use report::run_log::RunKind;
 use report::series::Engine;
 use report::signals::{is_interrupted, stop_on_signal};
-use report::{Board, Example, Finding, Kind, Outcome, Scratch};
+use report::{Board, Example, Finding, Kind, RunOutcome, Scratch};
 
 use super::{Seeds, save};
 use crate::coverage::{coverage, require_faults};
-use crate::driver::{Ending, Entry, Record, Results, Settings, Verdict};
+use crate::driver::{DriverSettings, DriverVerdict, Ending, Entry, Record, Results};
 use crate::pipes::Pipes;
 use crate::search::{Case, Program, Run, Subject};
 use crate::test::Test;
@@ -98,7 +98,7 @@ impl<'a> Trials<'a> {
         &self,
         work: impl FnOnce(Subject<'_>) -> io::Result<T>,
     ) -> Result<T, CliError> {
-        let check = |settings: &Settings, record: &Record| self.check(settings, record);
+        let check = |settings: &DriverSettings, record: &Record| self.check(settings, record);
         let subject = Subject::new(&self.program, self.scratch.path(), &check, stop_on_signal());
         let real_run = |Case { settings, script, .. }: &Case| {
             let directory = subject.working_directory()?;
@@ -116,7 +116,7 @@ impl<'a> Trials<'a> {
         work(subject).map_err(CliError::internal)
     }
 
-    fn check(&self, settings: &Settings, record: &Record) -> Results {
+    fn check(&self, settings: &DriverSettings, record: &Record) -> Results {
         let mut results = crate::driver::check(settings, record, &Budget::default());
         output::grade(self.test, record, &mut results);
         results
@@ -186,10 +186,10 @@ impl Engine for Trials<'_> {
         Ok((!is_interrupted()).then_some(Trial { seed, case, run, checksum, repetition }))
     }
 
-    fn outcome(&self, seed: u64, trial: &Option<Trial>) -> Option<Outcome> {
+    fn outcome(&self, seed: u64, trial: &Option<Trial>) -> Option<RunOutcome> {
         let trial = trial.as_ref()?;
         let Run { record, results, leaks, .. } = &trial.run;
-        let mut outcome = Outcome {
+        let mut outcome = RunOutcome {
             seed,
             ops: results.ops.count,
             faults: record.script.faults.len() as u64,
@@ -197,7 +197,7 @@ impl Engine for Trials<'_> {
             repeat: self.test.with_seed(seed).repeat(),
             requested_faults: self.test.settings.nemesis.iter().map(ToString::to_string).collect(),
             coverage: coverage(&trial.case.settings, &trial.case.script, record),
-            ..Outcome::default()
+            ..RunOutcome::default()
         };
         outcome.set_findings(trial.findings());
         for (name, times) in leaks {
@@ -214,7 +214,7 @@ impl Engine for Trials<'_> {
         if let Some(sentence) = output::stall_note(results) {
             outcome.notes.insert("no progress".to_owned(), sentence);
         }
-        if let (Verdict::Valid, Some(finding)) = (&results.verdict, results.stricter.first()) {
+        if let (DriverVerdict::Valid, Some(finding)) = (&results.verdict, results.stricter.first()) {
             outcome
                 .notes
                 .insert("invalid with --strict".to_owned(), format!("with --strict: {}", finding.sentence));
@@ -257,7 +257,7 @@ impl Trial {
         // `needs_successes` is cleared when the faults kept some kind of op from ever succeeding. The checker
         // may then have nothing to check, so an unknown verdict is expected and counts as inconclusive.
         let is_overwhelmed = !self.case.settings.needs_successes && record.ending == Ending::Complete;
-        if let Verdict::Unknown(why) = &results.verdict
+        if let DriverVerdict::Unknown(why) = &results.verdict
             && (!is_overwhelmed || results.is_suspicious)
         {
             let signature = match record.ending {

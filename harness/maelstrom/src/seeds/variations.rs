@@ -12,7 +12,7 @@ use std::time::Duration;
 use report::exit::CliError;
 use report::recheck::{SavedCommand, SavedFinding, Variations};
 use report::series::Engine as _;
-use report::{Board, Coverage, Outcome, Output, RunDirectory, SavedEngine, Verdict};
+use report::{Board, Coverage, Output, RunDirectory, RunOutcome, RunVerdict, SavedEngine};
 use serde::{Deserialize, Serialize};
 
 use super::trials::{Trial, Trials};
@@ -118,7 +118,7 @@ impl Variations for NodeVariations {
         number: u64,
         out: &Path,
         _: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError> {
+    ) -> Result<Option<RunOutcome>, CliError> {
         let test = self.test(number, out);
         let trials = Trials::new(&test)?;
         let trial = trials.run(test.settings.seed, out)?;
@@ -129,13 +129,13 @@ impl Variations for NodeVariations {
         if trials.seeds.replay.is_some() {
             outcome.repeat.clear();
         }
-        if outcome.finding.as_ref().is_some_and(|finding| finding.verdict() == Verdict::Invalid) {
+        if outcome.finding.as_ref().is_some_and(|finding| finding.verdict() == RunVerdict::Invalid) {
             self.invalid.lock().unwrap_or_else(PoisonError::into_inner).insert(number, trial);
         }
         Ok(Some(outcome))
     }
 
-    fn save(&self, number: u64, out: &Path, outcome: &mut Outcome) -> Result<(), CliError> {
+    fn save(&self, number: u64, out: &Path, outcome: &mut RunOutcome) -> Result<(), CliError> {
         let trial = self.invalid.lock().unwrap_or_else(PoisonError::into_inner).remove(&number);
         let trial = trial.expect("only an invalid run is saved");
         let mut test = self.test(number, out);

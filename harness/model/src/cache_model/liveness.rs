@@ -9,7 +9,7 @@ use raft::NodeId;
 
 use super::state::{Shared, State};
 use super::step::{Ask, Step};
-use super::{CacheModel, Failure};
+use super::{CacheModel, CacheViolation};
 
 /// The simulated time between two calls of the cache's shard placement policy.
 const TICK: Duration = Duration::from_millis(25);
@@ -44,7 +44,7 @@ impl CacheModel {
         let map = state.map();
         let shards = map.shards.iter().map(|shard| format!("{:?} of {:?}", shard.primary, shard.members));
         let how = shards.collect::<Vec<_>>().join("; ");
-        state.failure = Some(Arc::new(Failure::Stuck(how)));
+        state.failure = Some(Arc::new(CacheViolation::Stuck(how)));
     }
 
     fn is_fully_replicated(&self, state: &State) -> bool {
@@ -71,7 +71,7 @@ impl CacheModel {
                 self.settle(state, None);
                 if !state.process(primary).answers.is_empty() && state.failure.is_none() {
                     let how = format!("{primary} never answers for shard {shard}");
-                    state.failure = Some(Arc::new(Failure::Stuck(how)));
+                    state.failure = Some(Arc::new(CacheViolation::Stuck(how)));
                 }
             }
         }

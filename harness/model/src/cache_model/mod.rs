@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cache::map::{Incarnation, Map, Proposal};
-use cache::replication::{Fault, Node, Outcome, Progress};
+use cache::replication::{CommandOutcome, Fault, Node, Progress};
 use cache::{Command, Millis};
 use raft::{Bugs, Index, NodeId};
 
@@ -44,7 +44,7 @@ pub use walk::{Finding, Walks, replay, walk};
 
 /// A property violation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Failure {
+pub enum CacheViolation {
     /// A shard's client history is not linearizable. The fields are the shard and the formatted history.
     NotLinearizable(usize, String),
     /// A process halted with a fatal error.
@@ -57,31 +57,31 @@ pub enum Failure {
     Stuck(String),
 }
 
-impl Failure {
+impl CacheViolation {
     /// The name of the property that does not hold.
     pub fn property(&self) -> &'static str {
         match self {
-            Failure::NotLinearizable(..) => "linearizable",
-            Failure::Fault(..) => "no process ends by itself",
-            Failure::Asserted(..) => "assertions hold",
-            Failure::Lost(_) => "no shard is lost",
-            Failure::Stuck(_) => "liveness",
+            CacheViolation::NotLinearizable(..) => "linearizable",
+            CacheViolation::Fault(..) => "no process ends by itself",
+            CacheViolation::Asserted(..) => "assertions hold",
+            CacheViolation::Lost(_) => "no shard is lost",
+            CacheViolation::Stuck(_) => "liveness",
         }
     }
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for CacheViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failure::NotLinearizable(shard, ops) => {
+            CacheViolation::NotLinearizable(shard, ops) => {
                 write!(f, "the results of shard {shard} are not linearizable: {ops}")
             }
-            Failure::Fault(node, why) => write!(f, "{node} halted: {why}"),
-            Failure::Asserted(node, panic_message) => {
+            CacheViolation::Fault(node, why) => write!(f, "{node} halted: {why}"),
+            CacheViolation::Asserted(node, panic_message) => {
                 write!(f, "an assertion failed on {node}: {panic_message}")
             }
-            Failure::Lost(shard) => write!(f, "shard {shard} lost its last copy"),
-            Failure::Stuck(how) => {
+            CacheViolation::Lost(shard) => write!(f, "shard {shard} lost its last copy"),
+            CacheViolation::Stuck(how) => {
                 write!(f, "the cluster made no progress after all faults were healed: {how}")
             }
         }
@@ -101,10 +101,10 @@ pub struct CacheModel {
 }
 
 impl Checked for CacheModel {
-    type Failure = Failure;
+    type Failure = CacheViolation;
     type Milestone = Milestone;
 
-    fn failure(&self, state: &State) -> Option<Arc<Failure>> {
+    fn failure(&self, state: &State) -> Option<Arc<CacheViolation>> {
         state.failure.clone()
     }
 
@@ -201,9 +201,9 @@ impl CacheModel {
         });
         match done {
             Ok((Ok(()), _)) => {}
-            Ok((Err(fault), _)) => state.failure = Some(Arc::new(Failure::Fault(id, fault))),
+            Ok((Err(fault), _)) => state.failure = Some(Arc::new(CacheViolation::Fault(id, fault))),
             Err(panic_message) => {
-                state.failure = Some(Arc::new(Failure::Asserted(id, panic_message)));
+                state.failure = Some(Arc::new(CacheViolation::Asserted(id, panic_message)));
                 return;
             }
         }
@@ -238,7 +238,7 @@ impl CacheModel {
         let is_lost = state.map().shards[shard].generation != first.generation;
         if !is_possible && !is_lost {
             let ops = state.ops[shard].to_string();
-            state.failure.get_or_insert_with(|| Arc::new(Failure::NotLinearizable(shard, ops)));
+            state.failure.get_or_insert_with(|| Arc::new(CacheViolation::NotLinearizable(shard, ops)));
         }
     }
 
@@ -273,11 +273,11 @@ impl CacheModel {
                     self.reached.note(Milestone::Expired);
                 }
                 match outcome {
-                    Outcome::Replied(Some(wait)) => {
+                    CommandOutcome::Replied(Some(wait)) => {
                         process.answers.push(HeldResponse { shard, op, found, wait });
                     }
-                    Outcome::Replied(None) => immediate.push((shard, op, found)),
-                    Outcome::Later(_) => {}
+                    CommandOutcome::Replied(None) => immediate.push((shard, op, found)),
+                    CommandOutcome::Later(_) => {}
                 }
             }
             Ok(())

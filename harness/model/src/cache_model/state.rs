@@ -10,7 +10,7 @@ use cache::map::{Incarnation, Map, Proposal};
 use cache::replication::{Frame, Node, Wait};
 use raft::NodeId;
 
-use super::Failure;
+use super::CacheViolation;
 use super::profile::Budget;
 use crate::intern::Handle;
 use crate::ops::{Ops, Value};
@@ -76,7 +76,7 @@ pub struct State {
     pub(super) budget: Budget,
     /// The incarnation number of the newest process.
     pub(super) incarnations: u64,
-    pub(super) failure: Option<Arc<Failure>>,
+    pub(super) failure: Option<Arc<CacheViolation>>,
 }
 
 /// A cache process, and the client responses that it can't send yet.

@@ -12,7 +12,7 @@ use stateright::{Model, Property};
 use super::milestone::Milestone;
 use super::state::{Process, Shared, State};
 use super::step::{Ask, Step};
-use super::{CacheModel, EXPIRY, Failure};
+use super::{CacheModel, CacheViolation, EXPIRY};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -326,7 +326,7 @@ impl CacheModel {
             if new.generation != old.generation {
                 self.reached.note(Milestone::Lost);
                 if !self.profile.ends_any_time {
-                    state.failure.get_or_insert_with(|| Arc::new(Failure::Lost(shard)));
+                    state.failure.get_or_insert_with(|| Arc::new(CacheViolation::Lost(shard)));
                 }
             } else if new.primary != old.primary {
                 let is_planned = new.members == old.members;

@@ -14,7 +14,7 @@ use stateright::Model as _;
 use super::profile::{Budget, Profile};
 use super::state::State;
 use super::step::Step;
-use super::{CacheModel, Failure};
+use super::{CacheModel, CacheViolation};
 use crate::search::Limits;
 
 /// The combined result of many random walks through the model.
@@ -38,7 +38,7 @@ pub struct Finding {
     /// The steps that lead to the failure.
     pub(crate) path: Vec<Step>,
     /// The property violation.
-    pub(crate) failure: Failure,
+    pub(crate) failure: CacheViolation,
 }
 
 /// The base profile for all walks. Each walk samples its own budget.
@@ -101,7 +101,7 @@ pub fn walk(bugs: Bugs, seed: u64, limits: Limits<'_>) -> Walks {
 
 /// Replays `path`, skipping steps that aren't enabled. Returns the steps taken, and any failure from those
 /// steps or from the liveness check that follows.
-pub fn replay(profile: Profile, bugs: Bugs, path: &[Step]) -> (Vec<Step>, Option<Failure>) {
+pub fn replay(profile: Profile, bugs: Bugs, path: &[Step]) -> (Vec<Step>, Option<CacheViolation>) {
     let model = CacheModel::new(profile, bugs);
     let mut state = model.init_states().remove(0);
     let mut taken = Vec::new();
@@ -116,7 +116,7 @@ pub fn replay(profile: Profile, bugs: Bugs, path: &[Step]) -> (Vec<Step>, Option
     (taken, failure(&model, state))
 }
 
-fn failure(model: &CacheModel, mut state: State) -> Option<Failure> {
+fn failure(model: &CacheModel, mut state: State) -> Option<CacheViolation> {
     if state.failure.is_none() {
         model.calm_phase(&mut state);
     }

@@ -76,7 +76,7 @@ impl RaftModel {
             phase.round(round);
             phase.serves()
         });
-        (!serves).then(|| self.intern_failure(super::Failure::Stuck(phase.to_string())))
+        (!serves).then(|| self.intern_failure(super::RaftViolation::Stuck(phase.to_string())))
     }
 
     /// True if `leader` is a leader, and the other nodes form a quorum under the membership in every node's

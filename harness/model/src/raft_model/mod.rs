@@ -66,7 +66,7 @@ use state::{Traits, place};
 
 /// A property violation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Failure {
+pub enum RaftViolation {
     /// A Raft safety invariant was violated.
     Broken(Violation),
     /// A node halted because its state diverged from the cluster's. That should only happen after disk loss,
@@ -80,38 +80,38 @@ pub enum Failure {
     Stuck(String),
 }
 
-impl Failure {
+impl RaftViolation {
     /// The name of the property that does not hold.
     pub fn property(&self) -> &'static str {
         match self {
-            Failure::Broken(violation) => violation.property().name(),
-            Failure::Halted(..) => HALTED,
-            Failure::Asserted(..) => ASSERTED,
-            Failure::NotLinearizable(_) => LINEARIZABLE,
-            Failure::Stuck(_) => SERVES,
+            RaftViolation::Broken(violation) => violation.property().name(),
+            RaftViolation::Halted(..) => HALTED,
+            RaftViolation::Asserted(..) => ASSERTED,
+            RaftViolation::NotLinearizable(_) => LINEARIZABLE,
+            RaftViolation::Stuck(_) => SERVES,
         }
     }
 }
 
-/// The only property that `stateright` checks. The [`Failure`] says what went wrong.
+/// The only property that `stateright` checks. The [`RaftViolation`] says what went wrong.
 const NOTHING_WRONG: &str = "nothing goes wrong";
 const HALTED: &str = "no node is fenced";
 const ASSERTED: &str = "assertions hold";
 const LINEARIZABLE: &str = "linearizable";
 const SERVES: &str = "liveness";
 
-impl fmt::Display for Failure {
+impl fmt::Display for RaftViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failure::Broken(violation) => violation.fmt(f),
-            Failure::Halted(node, why) => write!(f, "{node} halted: {why}"),
-            Failure::Asserted(node, panic_message) => {
+            RaftViolation::Broken(violation) => violation.fmt(f),
+            RaftViolation::Halted(node, why) => write!(f, "{node} halted: {why}"),
+            RaftViolation::Asserted(node, panic_message) => {
                 write!(f, "an assertion failed on {node}: {panic_message}")
             }
-            Failure::Stuck(nodes) => {
+            RaftViolation::Stuck(nodes) => {
                 write!(f, "the cluster made no progress after all faults were healed: {nodes}")
             }
-            Failure::NotLinearizable(ops) => write!(f, "the results are not linearizable: {ops}"),
+            RaftViolation::NotLinearizable(ops) => write!(f, "the results are not linearizable: {ops}"),
         }
     }
 }
@@ -137,7 +137,7 @@ pub struct RaftModel {
     nodes: Pool<Node>,
     messages: Pool<Envelope>,
     invariants: Pool<Invariants>,
-    failures: Pool<Failure>,
+    failures: Pool<RaftViolation>,
     transitions: Memo<(Handle, Handle), Arc<Transition>>,
     invariant_checks: Memo<(Handle, Handle, Handle), Result<Handle, Handle>>,
     liveness: Memo<SmallVec<Handle, 3>, Option<Handle>>,
@@ -181,7 +181,7 @@ impl RaftModel {
     }
 
     /// Returns the property violation in `state`, if any.
-    pub fn failure(&self, state: &State) -> Option<Arc<Failure>> {
+    pub fn failure(&self, state: &State) -> Option<Arc<RaftViolation>> {
         state.failure.map(|failure| self.failures.get(failure))
     }
 
@@ -256,7 +256,7 @@ impl RaftModel {
             Ok(effects) => effects,
             Err(panic_message) => {
                 return Transition {
-                    failure: Some(self.intern_failure(Failure::Asserted(id, panic_message))),
+                    failure: Some(self.intern_failure(RaftViolation::Asserted(id, panic_message))),
                     ..nothing
                 };
             }
@@ -266,7 +266,7 @@ impl RaftModel {
         let sent = effects.sent().filter(exists);
         let sent: Box<[Handle]> =
             sent.map(|sent| self.messages.intern(sent.clone(), MessageId::tag(sent))).collect();
-        let failure = effects.halted.map(|why| self.intern_failure(Failure::Halted(id, why)));
+        let failure = effects.halted.map(|why| self.intern_failure(RaftViolation::Halted(id, why)));
         let node = self.intern_node(effects.node);
         let quiet = node == before && sent.is_empty() && effects.responses.is_empty() && failure.is_none();
         Transition {
@@ -280,7 +280,7 @@ impl RaftModel {
         }
     }
 
-    fn intern_failure(&self, failure: Failure) -> Handle {
+    fn intern_failure(&self, failure: RaftViolation) -> Handle {
         self.failures.intern(failure, 0)
     }
 
@@ -318,7 +318,7 @@ impl RaftModel {
         });
         match verdict {
             Ok(()) => Ok(self.invariants.intern(invariants, 0)),
-            Err(violation) => Err(self.intern_failure(Failure::Broken(violation))),
+            Err(violation) => Err(self.intern_failure(RaftViolation::Broken(violation))),
         }
     }
 
@@ -446,7 +446,8 @@ impl RaftModel {
     fn record_responses(&self, state: &mut State, responses: &[Response]) {
         for response in responses {
             if !state.ops.answered(response.number, response.found) && state.failure.is_none() {
-                state.failure = Some(self.intern_failure(Failure::NotLinearizable(state.ops.to_string())));
+                state.failure =
+                    Some(self.intern_failure(RaftViolation::NotLinearizable(state.ops.to_string())));
             }
         }
     }

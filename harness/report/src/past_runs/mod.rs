@@ -19,7 +19,7 @@ use itertools::Itertools as _;
 use self::activity::Activity;
 pub use self::index::index;
 pub use self::ownership::Protection;
-use crate::{RecordError, RunDirectory, RunRecord, SavedEngine, Verdict, stamp};
+use crate::{RecordError, RunDirectory, RunRecord, RunVerdict, SavedEngine, stamp};
 
 /// The length of a time in a directory's name, such as `20261122T235803`.
 const STAMP_LENGTH: usize = 15;
@@ -61,7 +61,7 @@ pub struct PastRun {
     /// The start in UTC, such as `2026-11-22T23:58:03Z`.
     pub started: String,
     /// The verdict, or `None` if the results are missing or unreadable.
-    pub verdict: Option<Verdict>,
+    pub verdict: Option<RunVerdict>,
     /// True if a process is still writing to the directory.
     pub is_running: bool,
     /// True if the run has results that can't be read. The summary says why.

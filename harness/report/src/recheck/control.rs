@@ -9,7 +9,7 @@ use super::report::{Ending, Recheck};
 use super::{Evidence, FinishedRun, Variations, directory_of};
 use crate::exit::CliError;
 use crate::signals::is_interrupted;
-use crate::{Finding, Outcome, Verdict};
+use crate::{Finding, RunOutcome, RunVerdict};
 
 /// The minimum number of runs that a control gets to fail.
 const MIN_ATTEMPTS: u64 = 3;
@@ -23,7 +23,7 @@ pub trait Control {
         number: u64,
         out: &Path,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError>;
+    ) -> Result<Option<RunOutcome>, CliError>;
 
     /// Names the nodes that lose their data, as in `all nodes`.
     fn victims(&self) -> String;
@@ -43,7 +43,7 @@ pub trait Control {
             let Some(outcome) = self.run(number, out, must_stop)? else { return Ok(ControlResult::Stopped) };
             if outcome
                 .findings()
-                .any(|finding| finding.verdict() == Verdict::Invalid && self.is_expected(finding))
+                .any(|finding| finding.verdict() == RunVerdict::Invalid && self.is_expected(finding))
             {
                 return Ok(ControlResult::Failed);
             }
@@ -59,7 +59,7 @@ pub enum ControlResult {
     /// A run found an expected violation.
     Failed,
     /// No run found an expected violation. This is the outcome of the last run.
-    NeverFailed(Box<Outcome>),
+    NeverFailed(Box<RunOutcome>),
     /// The runs were stopped early.
     Stopped,
 }

@@ -9,7 +9,7 @@ use engine::run_seeds;
 use super::rate::{FailureRate, MAX_RUNS};
 use super::report::{Ending, Recheck};
 use super::{Evidence, MAX_UNCOUNTED_STREAK, SavedFinding, Variations, directory_of, remove, remove_all_but};
-use crate::Outcome;
+use crate::RunOutcome;
 use crate::exit::CliError;
 use crate::signals::is_interrupted;
 
@@ -99,7 +99,7 @@ impl SavedFinding {
         Ok(recheck)
     }
 
-    fn failure_rate(&self, outcomes: &[Outcome]) -> FailureRate {
+    fn failure_rate(&self, outcomes: &[RunOutcome]) -> FailureRate {
         let mut rate = FailureRate::default();
         for outcome in outcomes {
             match self.weigh(outcome) {

@@ -46,7 +46,7 @@ use self::report::{Ending, SkippedLongRun};
 pub use self::saved::{SavedCommand, SavedFinding};
 use crate::exit::CliError;
 use crate::signals::is_interrupted;
-use crate::{Board, Outcome, Severity, Verdict};
+use crate::{Board, RunOutcome, RunVerdict, Severity};
 
 /// A recheck gives up if this many consecutive runs could not have exposed the bug.
 const MAX_UNCOUNTED_STREAK: u64 = 15;
@@ -69,11 +69,11 @@ pub trait Variations: Sync {
         number: u64,
         out: &Path,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError>;
+    ) -> Result<Option<RunOutcome>, CliError>;
 
     /// Writes the files of a failed run to `out`, unless [`Variations::run`] already did, and updates the
     /// outcome.
-    fn save(&self, _number: u64, _out: &Path, _outcome: &mut Outcome) -> Result<(), CliError> {
+    fn save(&self, _number: u64, _out: &Path, _outcome: &mut RunOutcome) -> Result<(), CliError> {
         Ok(())
     }
 
@@ -131,7 +131,7 @@ struct FinishedRun {
     /// True if the run used [`Variations::with_long_faults`].
     is_long: bool,
     evidence: Evidence,
-    outcome: Outcome,
+    outcome: RunOutcome,
 }
 
 impl FinishedRun {
@@ -223,25 +223,25 @@ impl SavedFinding {
         recheck.ending = flow.break_value().expect("the numbers never run out")?;
         // Runs execute in parallel, so a run with a higher number may have failed before the loop above
         // stopped. The loop never saw that failure, so count it now.
-        if recheck.verdict() != Verdict::Invalid
+        if recheck.verdict() != RunVerdict::Invalid
             && let Some(run) = first_failure.into_inner()
         {
             recheck.ending = recheck.count(run).expect("a failure ends a recheck");
         }
 
-        if recheck.verdict() == Verdict::Valid {
+        if recheck.verdict() == RunVerdict::Valid {
             let must_stop = || is_interrupted() || started.elapsed() >= budget;
             recheck.run_controls(variations, directory, &must_stop)?;
         }
 
         // Delete all run directories except the one that is kept as evidence. If the bug is fixed, no run is
         // kept.
-        if recheck.verdict() == Verdict::Valid {
+        if recheck.verdict() == RunVerdict::Valid {
             recheck.kept = None;
             recheck.notes = variations.notes();
         }
         remove_all_but(directory, recheck.kept.as_ref());
-        if recheck.verdict() == Verdict::Invalid
+        if recheck.verdict() == RunVerdict::Invalid
             && let Some(FinishedRun { number, is_long, outcome, .. }) = &mut recheck.kept
         {
             choose(*is_long).save(*number, &directory_of(directory, *number), outcome)?;
@@ -251,13 +251,13 @@ impl SavedFinding {
     }
 
     /// Classifies a run as evidence for or against a fix.
-    fn weigh(&self, outcome: &Outcome) -> Evidence {
+    fn weigh(&self, outcome: &RunOutcome) -> Evidence {
         let Some(first) = &outcome.finding else {
             return self.unmet_condition(outcome).map_or(Evidence::Passed, Evidence::Uncounted);
         };
         if self.recurrence_in(outcome).is_some() {
             Evidence::SameBug
-        } else if first.verdict() == Verdict::Invalid {
+        } else if first.verdict() == RunVerdict::Invalid {
             Evidence::OtherBug
         } else if outcome
             .findings()

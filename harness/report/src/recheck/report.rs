@@ -10,7 +10,7 @@ use super::FinishedRun;
 use super::rate::required_passes;
 use super::saved::SavedFinding;
 use crate::formats::TestCase;
-use crate::{Finding, RunDirectory, Synopsis, TerminalSummary, Verdict};
+use crate::{Finding, RunDirectory, RunVerdict, Synopsis, TerminalSummary};
 
 /// The number of runs to make if the failure rate is unknown or 0. They can't confirm a fix, but may still
 /// reproduce the bug.
@@ -113,30 +113,30 @@ impl Recheck {
     }
 
     /// *Valid* if the finding is fixed, and *invalid* if any bug has appeared.
-    pub(super) fn verdict(&self) -> Verdict {
+    pub(super) fn verdict(&self) -> RunVerdict {
         let has_doubt = self.required.is_none()
             || self.suspicious > 0
             || self.skipped_long_run == Some(SkippedLongRun::NotAllowed);
         match self.ending {
-            Ending::SameBug | Ending::OtherBug => Verdict::Invalid,
-            Ending::Measured if self.measured().is_some() => Verdict::Invalid,
-            Ending::Completed if !has_doubt => Verdict::Valid,
-            _ => Verdict::Unknown,
+            Ending::SameBug | Ending::OtherBug => RunVerdict::Invalid,
+            Ending::Measured if self.measured().is_some() => RunVerdict::Invalid,
+            Ending::Completed if !has_doubt => RunVerdict::Valid,
+            _ => RunVerdict::Unknown,
         }
     }
 
     fn status(&self) -> &'static str {
         match self.verdict() {
-            Verdict::Valid => "fixed",
-            Verdict::Invalid if self.ending == Ending::OtherBug => "other-bug",
-            Verdict::Invalid => "still-fails",
-            Verdict::Unknown => "unknown",
+            RunVerdict::Valid => "fixed",
+            RunVerdict::Invalid if self.ending == Ending::OtherBug => "other-bug",
+            RunVerdict::Invalid => "still-fails",
+            RunVerdict::Unknown => "unknown",
         }
     }
 
     /// Returns the failed run's finding, preferring one that matches the saved finding.
     fn finding(&self) -> Option<&Finding> {
-        if self.verdict() != Verdict::Invalid {
+        if self.verdict() != RunVerdict::Invalid {
             return None;
         }
         let outcome = &self.kept.as_ref()?.outcome;
@@ -167,7 +167,7 @@ impl Recheck {
         match &self.ending {
             Ending::Measured => self.explain_measurement(),
             Ending::ControlPassed { attempts, victims } => self.explain_control(*attempts, victims),
-            _ if self.verdict() == Verdict::Valid => self.explain_fix(),
+            _ if self.verdict() == RunVerdict::Valid => self.explain_fix(),
             _ => self.explain_doubt(),
         }
     }

@@ -10,7 +10,9 @@ use serde_json::Value;
 
 use super::rate::{self, FailureRate};
 use crate::exit::CliError;
-use crate::{Coverage, Finding, Naming, Outcome, RequestTable, RunDirectory, SavedEngine, Verdict, threads};
+use crate::{
+    Coverage, Finding, Naming, RequestTable, RunDirectory, RunOutcome, RunVerdict, SavedEngine, threads,
+};
 
 const FORMAT: u64 = 1;
 
@@ -168,8 +170,8 @@ impl SavedFinding {
 
     /// True if `finding` has the saved name, and `run` had the kinds of fault and the failover that the saved
     /// finding needs. The caller must compare the [targets](SavedFinding::targets).
-    pub fn explains(&self, finding: &Finding, run: &Outcome) -> bool {
-        finding.verdict() == Verdict::Invalid && self.names(finding) && self.unmet_condition(run).is_none()
+    pub fn explains(&self, finding: &Finding, run: &RunOutcome) -> bool {
+        finding.verdict() == RunVerdict::Invalid && self.names(finding) && self.unmet_condition(run).is_none()
     }
 
     /// True if the saved name definitely identifies this finding.
@@ -178,19 +180,20 @@ impl SavedFinding {
     }
 
     /// Returns the finding of a run that is, or may be, this bug.
-    pub(super) fn recurrence_in<'a>(&self, run: &'a Outcome) -> Option<&'a Finding> {
+    pub(super) fn recurrence_in<'a>(&self, run: &'a RunOutcome) -> Option<&'a Finding> {
         if self.name.is_empty() {
-            return run.findings().find(|finding| finding.verdict() == Verdict::Invalid);
+            return run.findings().find(|finding| finding.verdict() == RunVerdict::Invalid);
         }
         // Whether damage such as a flipped bit comes before a finding can differ from run to run.
-        let follows_damage =
-            |finding: &&Finding| finding.verdict() == Verdict::Invalid && finding.plain_name() == self.name;
+        let follows_damage = |finding: &&Finding| {
+            finding.verdict() == RunVerdict::Invalid && finding.plain_name() == self.name
+        };
         run.recurrence_of(&self.name, self.naming).or_else(|| run.findings().find(follows_damage))
     }
 
     /// Explains why `run` could not have exposed the bug: a required fault had no effect, or a required
     /// failover didn't happen. Returns `None` if all conditions were met.
-    pub(super) fn unmet_condition(&self, run: &Outcome) -> Option<String> {
+    pub(super) fn unmet_condition(&self, run: &RunOutcome) -> Option<String> {
         if let Some(kind) = self.faults.iter().find(|kind| run.coverage.effective(kind) == 0) {
             return Some(format!("the fault {kind} had no effect"));
         }

@@ -24,13 +24,13 @@ impl Variations for Scripted {
         number: u64,
         out: &Path,
         _: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError> {
+    ) -> Result<Option<RunOutcome>, CliError> {
         let letter = self.0.chars().take(usize::try_from(number).unwrap() + 1).last().unwrap();
         fs::create_dir_all(out).unwrap();
         while letter == 'w' && !directory_of(out.parent().unwrap(), number + 1).exists() {
             std::thread::yield_now();
         }
-        let mut outcome = Outcome::default();
+        let mut outcome = RunOutcome::default();
         outcome.coverage.add_faults("kill", (letter != 'n').into());
         outcome.coverage.add(Fact::FAILOVER, letter.is_uppercase().into());
         outcome.set_findings(match letter.to_ascii_lowercase() {
@@ -110,7 +110,7 @@ impl Variations for WithLongFaults {
         number: u64,
         out: &Path,
         stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError> {
+    ) -> Result<Option<RunOutcome>, CliError> {
         self.0.run(number, out, stop)
     }
 
@@ -196,7 +196,7 @@ impl Variations for External {
         number: u64,
         out: &Path,
         stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError> {
+    ) -> Result<Option<RunOutcome>, CliError> {
         Scripted("p").run(number, out, stop)
     }
 
@@ -232,7 +232,7 @@ impl Control for ScriptedControl {
         number: u64,
         out: &Path,
         stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError> {
+    ) -> Result<Option<RunOutcome>, CliError> {
         Scripted(self.0).run(number - 1, out, stop)
     }
 
@@ -254,7 +254,7 @@ impl Variations for WithControls {
         number: u64,
         out: &Path,
         stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError> {
+    ) -> Result<Option<RunOutcome>, CliError> {
         Scripted("p").run(number, out, stop)
     }
 

@@ -1,8 +1,8 @@
 //! The result of a single run, in a form that all engines share.
 //!
-//! Every run produces an [`Outcome`]. A run that is not valid has at least one [`Finding`], which describes a
-//! violation or explains why the verdict is unknown. Findings from different runs are grouped by a short
-//! name, their *signature*, so a bug that appears in a hundred runs is reported once.
+//! Every run produces an [`RunOutcome`]. A run that is not valid has at least one [`Finding`], which
+//! describes a violation or explains why the verdict is unknown. Findings from different runs are grouped by
+//! a short name, their *signature*, so a bug that appears in a hundred runs is reported once.
 
 mod names;
 mod stored;
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::stored::Naming;
 use crate::results::coverage::Coverage;
-use crate::results::verdict::Verdict;
+use crate::results::verdict::RunVerdict;
 
 /// One reason why a run is not valid. The code that detects a problem creates its finding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -194,22 +194,22 @@ impl Finding {
     }
 
     /// Returns the verdict that this finding implies for its run.
-    pub fn verdict(&self) -> Verdict {
+    pub fn verdict(&self) -> RunVerdict {
         match self.severity() {
-            Severity::Violation => Verdict::Invalid,
-            Severity::Undecided | Severity::Inconclusive => Verdict::Unknown,
+            Severity::Violation => RunVerdict::Invalid,
+            Severity::Undecided | Severity::Inconclusive => RunVerdict::Unknown,
         }
     }
 }
 
 /// The result of one run. An engine leaves the fields that don't apply to it at their defaults.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Outcome {
+pub struct RunOutcome {
     /// The seed of the run.
     pub seed: u64,
     /// The most serious finding, which decides the verdict. `None` if the run is valid.
     pub finding: Option<Finding>,
-    /// All findings except the most serious one. Use [`Outcome::set_findings`] to set this field together
+    /// All findings except the most serious one. Use [`RunOutcome::set_findings`] to set this field together
     /// with `finding`.
     #[serde(default)]
     pub other_findings: Vec<Finding>,
@@ -249,7 +249,7 @@ pub struct Known {
     pub seeds: BTreeSet<u64>,
 }
 
-impl Outcome {
+impl RunOutcome {
     /// True if the run failed, but only with findings that the user listed with `--known`.
     pub fn has_only_known_findings(&self) -> bool {
         self.finding.is_none() && self.known.values().any(|known| !known.seeds.is_empty())

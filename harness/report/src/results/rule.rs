@@ -21,9 +21,9 @@
 
 use std::{fmt, iter};
 
-use crate::results::finding::{Finding, Outcome, Severity};
+use crate::results::finding::{Finding, RunOutcome, Severity};
 use crate::results::totals::{Example, Group, Inconclusive, Note, Tally, Totals};
-use crate::results::verdict::Verdict;
+use crate::results::verdict::RunVerdict;
 
 /// The default value of [`Rule::enough_runs`].
 pub(crate) const ENOUGH_RUNS: u64 = 100;
@@ -91,9 +91,9 @@ pub enum Doubt {
 
 impl Rule {
     /// Converts the outcome of one run into totals that can be added to the totals of its series.
-    pub fn count(&self, outcome: Outcome) -> Totals {
+    pub fn count(&self, outcome: RunOutcome) -> Totals {
         let known_runs = outcome.has_only_known_findings().into();
-        let Outcome {
+        let RunOutcome {
             seed,
             finding,
             other_findings,
@@ -115,7 +115,10 @@ impl Rule {
         let note = |(signature, sentence)| (signature, Note { runs: 1, seed, sentence });
         let mut totals = Totals {
             runs: 1,
-            conclusive: finding.as_ref().is_none_or(|finding| finding.verdict() == Verdict::Invalid).into(),
+            conclusive: finding
+                .as_ref()
+                .is_none_or(|finding| finding.verdict() == RunVerdict::Invalid)
+                .into(),
             ops,
             checksum,
             faults: requested_faults.iter().map(|kind| tally((kind, coverage.effective(kind)))).collect(),
@@ -144,7 +147,7 @@ impl Rule {
         // Runs are grouped by finding, so add this run to one group per finding. Skip any finding whose
         // verdict differs from the run's verdict, so that an invalid run isn't also counted as unknown.
         let verdict = first.verdict();
-        let groups = if verdict == Verdict::Invalid { &mut totals.failures } else { &mut totals.unknown };
+        let groups = if verdict == RunVerdict::Invalid { &mut totals.failures } else { &mut totals.unknown };
         let counts =
             |other: &Finding| other.verdict() == verdict && other.severity() != Severity::Inconclusive;
         for finding in iter::once(first).chain(other_findings.into_iter().filter(counts)) {
@@ -211,13 +214,13 @@ impl Rule {
 
     /// Returns the verdict of a series. `doubts` holds the result of [`Rule::doubts`], plus any doubts about
     /// missing seeds.
-    pub fn verdict(totals: &Totals, doubts: &[Doubt]) -> Verdict {
+    pub fn verdict(totals: &Totals, doubts: &[Doubt]) -> RunVerdict {
         if !totals.failures.is_empty() {
-            Verdict::Invalid
+            RunVerdict::Invalid
         } else if totals.unknown.is_empty() && doubts.is_empty() {
-            Verdict::Valid
+            RunVerdict::Valid
         } else {
-            Verdict::Unknown
+            RunVerdict::Unknown
         }
     }
 }
@@ -272,20 +275,20 @@ mod tests {
             coverage.add_faults("kill", (letter != 'n').into());
             coverage.add_faults("pause", (!"nk".contains(letter)).into());
             coverage.add_faults("power", 0);
-            let outcome = Outcome {
+            let outcome = RunOutcome {
                 seed,
                 ops: 100 - seed % 3,
                 finding: kind.map(|kind| Finding::new(kind, letter, format!("seed {seed}"))),
                 requested_faults: ["kill", "pause"].map(str::to_owned).into(),
                 coverage,
-                ..Outcome::default()
+                ..RunOutcome::default()
             };
             totals.add(rule.count(outcome));
         }
         totals
     }
 
-    fn verdict_on(rule: Rule, runs: &str) -> Verdict {
+    fn verdict_on(rule: Rule, runs: &str) -> RunVerdict {
         let totals = totals_of(rule, runs);
         Rule::verdict(&totals, &rule.doubts(&totals, true))
     }
@@ -294,9 +297,9 @@ mod tests {
     fn valid_requires_effective_faults_and_conclusive_runs() {
         let rule = Rule { enough_runs: 4, ..Rule::default() };
         for (expected, series) in [
-            (Verdict::Valid, &["b", "nnk", "kkkb", "bi", "bbbii"][..]),
-            (Verdict::Unknown, &["n", "nnn", "kkkk", "i", "bii", "bbbu"]),
-            (Verdict::Invalid, &["f", "nnnf", "uiif"]),
+            (RunVerdict::Valid, &["b", "nnk", "kkkb", "bi", "bbbii"][..]),
+            (RunVerdict::Unknown, &["n", "nnn", "kkkk", "i", "bii", "bbbu"]),
+            (RunVerdict::Invalid, &["f", "nnnf", "uiif"]),
         ] {
             for runs in series {
                 assert_eq!(verdict_on(rule, runs), expected, "{runs}");
@@ -308,12 +311,12 @@ mod tests {
     fn parameters_make_the_rule_stricter_or_milder() {
         assert_eq!(
             verdict_on(Rule { requires_every_run: true, ..Rule::default() }, "bbbi"),
-            Verdict::Unknown
+            RunVerdict::Unknown
         );
-        assert_eq!(verdict_on(Rule { requires_faults: false, ..Rule::default() }, "nnn"), Verdict::Valid);
+        assert_eq!(verdict_on(Rule { requires_faults: false, ..Rule::default() }, "nnn"), RunVerdict::Valid);
         let verdicts =
             ["", "bbi", "bbb"].map(|runs| verdict_on(Rule { min_valid_runs: 3, ..Rule::default() }, runs));
-        assert_eq!(verdicts, [Verdict::Unknown, Verdict::Unknown, Verdict::Valid]);
+        assert_eq!(verdicts, [RunVerdict::Unknown, RunVerdict::Unknown, RunVerdict::Valid]);
     }
 
     #[test]
@@ -336,7 +339,7 @@ mod tests {
     #[test]
     fn run_joins_the_group_of_each_finding_but_counts_once() {
         let totals_with = |findings: &[(Kind, &str)]| {
-            let mut outcome = Outcome::default();
+            let mut outcome = RunOutcome::default();
             outcome.set_findings(findings.iter().map(|(kind, name)| Finding::new(*kind, *name, "")));
             Rule::default().count(outcome)
         };
@@ -356,7 +359,7 @@ mod tests {
     fn finding_with_a_precondition_is_listed_last() {
         let mut flipped = Finding::new(Kind::Crash, "crash (after a flipped bit)", "");
         flipped.precondition = Some("after a flipped bit".to_owned());
-        let mut outcome = Outcome::default();
+        let mut outcome = RunOutcome::default();
         outcome.set_findings([flipped, Finding::new(Kind::History, "lost", "")]);
         let totals = Rule::default().count(outcome);
         assert_eq!(totals.ordered_failures().next().unwrap().0, "lost");
@@ -365,11 +368,11 @@ mod tests {
     #[test]
     fn runs_without_faults_count_only_if_no_run_has_faults() {
         let rule = Rule { min_valid_runs: 2, ..Rule::default() };
-        let mut totals = rule.count(Outcome::default());
-        totals.add(rule.count(Outcome::default()));
+        let mut totals = rule.count(RunOutcome::default());
+        totals.add(rule.count(RunOutcome::default()));
         assert!(rule.doubts(&totals, true).is_empty());
 
-        let mut killed = Outcome::default();
+        let mut killed = RunOutcome::default();
         killed.requested_faults.insert("kill".to_owned());
         killed.coverage.add_faults("kill", 1);
         totals.add(rule.count(killed));

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use history::text::count;
 use itertools::Itertools as _;
 
-use crate::{Example, Finding, Group, Kind, RunDirectory, Synopsis, Verdict};
+use crate::{Example, Finding, Group, Kind, RunDirectory, RunVerdict, Synopsis};
 
 /// The maximum number of seeds to list for one finding.
 const MAX_SEEDS_SHOWN: usize = 10;
@@ -14,7 +14,7 @@ const MAX_SEEDS_SHOWN: usize = 10;
 const BUG_REPORT: &str = "README.md";
 
 pub(super) struct GroupedFinding<'a> {
-    pub(super) verdict: Verdict,
+    pub(super) verdict: RunVerdict,
     pub(super) signature: &'a str,
     pub(super) group: &'a Group,
 }

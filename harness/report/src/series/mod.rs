@@ -43,7 +43,7 @@ pub use self::seeds::seeds;
 pub use self::summary::Summary;
 use crate::exit::{CliError, Exit};
 use crate::signals::is_interrupted;
-use crate::{Board, Example, Outcome, Output, RunDirectory, Totals, stamp, threads};
+use crate::{Board, Example, Output, RunDirectory, RunOutcome, Totals, stamp, threads};
 
 /// The minimum time between two periodic saves of a part's totals. If the process is killed, the runs since
 /// the last save are repeated when the part resumes.
@@ -66,7 +66,7 @@ pub trait Engine: Sync {
 
     /// Returns the outcome that a run contributes to its series. `None` means that the run was interrupted,
     /// which ends the series and leaves the seed unfinished.
-    fn outcome(&self, seed: u64, run: &Self::Run) -> Option<Outcome>;
+    fn outcome(&self, seed: u64, run: &Self::Run) -> Option<RunOutcome>;
 
     /// Reduces `example`, the failed run that was chosen to illustrate the finding with this signature. Saves
     /// the reduced run in `out`, and updates `example` to match. This is only called for runs that haven't
@@ -229,7 +229,7 @@ impl Series {
         flow.break_value().unwrap_or(Ok(())).and(saved)
     }
 
-    fn count(&mut self, mut outcome: Outcome) -> Result<(), CliError> {
+    fn count(&mut self, mut outcome: RunOutcome) -> Result<(), CliError> {
         outcome.directory = outcome.directory.take().map(|directory| self.recorded_path(&directory));
         let rule = self.record.definition.rule();
         if run_list::has_room(&self.record.listed_runs, &outcome) {

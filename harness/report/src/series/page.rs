@@ -15,7 +15,7 @@ use super::summary::Summary;
 use crate::page::{coverage_card, frame, plain_line, request_table};
 use crate::render::abridged;
 use crate::words::quote;
-use crate::{RunDirectory, Synopsis, Verdict};
+use crate::{RunDirectory, RunVerdict, Synopsis};
 
 /// The files of a finding's example run that the report links to, besides its HTML report and bug report.
 const OTHER_FILES: [&str; 7] = [
@@ -38,7 +38,7 @@ pub(super) fn page(summary: &Summary, path: &Path) -> String {
             (card(finding.verdict, &finding.synopsis(), &headline, &describe(summary, &finding, path)))
         }
         @if let Some(doubts) = summary.synopsis_of_doubts() {
-            (card(Verdict::Unknown, &doubts, &headline, &Html::default()))
+            (card(RunVerdict::Unknown, &doubts, &headline, &Html::default()))
         }
         @for (directory, known) in summary.seen_known_findings() {
             @let seen = format!("{} ({directory}), seen in {}.", known.name, runs_of(&known.seeds));
@@ -71,7 +71,7 @@ fn command(label: &str, command: &str) -> Html {
 
 /// Renders a card with a synopsis and further `details`. Its heading is omitted if it would repeat the
 /// report's `headline`.
-fn card(verdict: Verdict, synopsis: &Synopsis, headline: &str, details: &Html) -> Html {
+fn card(verdict: RunVerdict, synopsis: &Synopsis, headline: &str, details: &Html) -> Html {
     html! {
         section.card.group {
             @if abridged(&synopsis.headline) != headline {
@@ -97,7 +97,7 @@ fn describe(summary: &Summary, finding: &GroupedFinding<'_>, page: &Path) -> Htm
     let links = reports.into_iter().chain(files).filter_map(|(label, file)| link(label, &file?, page));
 
     let mut seen = format!("Seen in {}.", runs_of(&finding.group.seeds));
-    if summary.subcommand() == "search" && finding.verdict == Verdict::Invalid {
+    if summary.subcommand() == "search" && finding.verdict == RunVerdict::Invalid {
         let _ = write!(seen, " To skip this finding: --ignore {}", quote(finding.signature));
     }
     html! {

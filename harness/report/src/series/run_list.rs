@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::Record;
 use crate::words::truncate;
-use crate::{Outcome, Rule, Severity, Totals, Verdict};
+use crate::{Rule, RunOutcome, RunVerdict, Severity, Totals};
 
 /// The maximum number of runs to record and list, apart from runs that kept a directory.
 const MAX_LISTED: usize = 1000;
@@ -64,7 +64,7 @@ impl Status {
 }
 
 impl ListedRun {
-    pub(super) fn new(outcome: &Outcome, rule: Rule) -> ListedRun {
+    pub(super) fn new(outcome: &RunOutcome, rule: Rule) -> ListedRun {
         let (status, findings) = match &outcome.finding {
             None if outcome.has_only_known_findings() => {
                 let seen = outcome.known.values().filter(|known| !known.seeds.is_empty());
@@ -78,7 +78,7 @@ impl ListedRun {
                 let deciding = outcome.findings().filter(|finding| finding.verdict() == first.verdict());
                 let headlines = itertools::join(deciding.map(|finding| finding.synopsis().headline), "; ");
                 (
-                    if first.verdict() == Verdict::Invalid { Status::Invalid } else { Status::Unknown },
+                    if first.verdict() == RunVerdict::Invalid { Status::Invalid } else { Status::Unknown },
                     headlines,
                 )
             }
@@ -112,7 +112,7 @@ impl ListedRun {
 }
 
 /// True if this run should be recorded: the list isn't full, or the run kept a directory.
-pub(super) fn has_room(listed: &[ListedRun], outcome: &Outcome) -> bool {
+pub(super) fn has_room(listed: &[ListedRun], outcome: &RunOutcome) -> bool {
     listed.len() < MAX_LISTED || outcome.directory.is_some()
 }
 

@@ -20,8 +20,8 @@ use crate::formats::TestCase;
 use crate::results::totals::Note;
 use crate::words::{program, quote};
 use crate::{
-    Board, DirectoryError, Doubt, Example, Group, Known, Output, Rule, RunDirectory, Synopsis, Tally, Totals,
-    Verdict, render,
+    Board, DirectoryError, Doubt, Example, Group, Known, Output, Rule, RunDirectory, RunVerdict, Synopsis,
+    Tally, Totals, render,
 };
 
 /// The results of a series, or of some of its parts.
@@ -151,7 +151,7 @@ impl Summary {
     }
 
     /// The verdict.
-    pub fn verdict(&self) -> Verdict {
+    pub fn verdict(&self) -> RunVerdict {
         Rule::verdict(&self.totals, &self.doubts)
     }
 
@@ -193,8 +193,8 @@ impl Summary {
 
     /// The findings of all runs, grouped by their signature. The failures come first.
     pub(super) fn findings(&self) -> impl Iterator<Item = GroupedFinding<'_>> {
-        let failures = self.totals.ordered_failures().map(|entry| (Verdict::Invalid, entry));
-        let unknown = self.totals.unknown.iter().map(|entry| (Verdict::Unknown, entry));
+        let failures = self.totals.ordered_failures().map(|entry| (RunVerdict::Invalid, entry));
+        let unknown = self.totals.unknown.iter().map(|entry| (RunVerdict::Unknown, entry));
         failures.chain(unknown).map(|(verdict, (signature, group))| GroupedFinding {
             verdict,
             signature,
@@ -226,7 +226,7 @@ impl Summary {
             ([], None) => format!("no violation in {runs} with {}", count(self.totals.ops, "operation")),
             ([], Some(doubts)) => doubts.headline,
             ([finding], _) => finding.synopsis().headline,
-            (findings, _) if self.verdict() == Verdict::Invalid => {
+            (findings, _) if self.verdict() == RunVerdict::Invalid => {
                 format!("{} findings in {runs}", findings.len())
             }
             _ => format!("no verdict on {} of {runs}", self.totals.unknown_runs()),
@@ -306,7 +306,7 @@ impl Summary {
 
     /// Returns the CI test case for the series as a whole. It is unknown unless [`Summary::doubts`] is empty.
     pub fn case_of_series(&self) -> TestCase {
-        let verdict = if self.doubts.is_empty() { Verdict::Valid } else { Verdict::Unknown };
+        let verdict = if self.doubts.is_empty() { RunVerdict::Valid } else { RunVerdict::Unknown };
         TestCase {
             took: self.durations.iter().sum(),
             page: self.page_path().cloned(),
@@ -330,7 +330,7 @@ impl Summary {
         }
         for (directory, known) in self.seen_known_findings() {
             let reason = format!("{}, in {}", known.name, runs_of(&known.seeds));
-            cases.push(TestCase::new(&format!("known: {directory}"), Verdict::Valid, &reason));
+            cases.push(TestCase::new(&format!("known: {directory}"), RunVerdict::Valid, &reason));
         }
         cases
     }

@@ -3,7 +3,7 @@
 use tempfile::tempdir;
 
 use super::*;
-use crate::{Finding, Kind, Rule, Verdict};
+use crate::{Finding, Kind, Rule, RunVerdict};
 
 /// A fake engine with one letter per seed:
 ///
@@ -24,7 +24,7 @@ impl Engine for Recorded {
         }
     }
 
-    fn outcome(&self, seed: u64, letter: &u8) -> Option<Outcome> {
+    fn outcome(&self, seed: u64, letter: &u8) -> Option<RunOutcome> {
         let kind = match letter {
             b's' => return None,
             b'i' => Some(Kind::Inconclusive),
@@ -32,10 +32,10 @@ impl Engine for Recorded {
             b'f' => Some(Kind::History),
             _ => None,
         };
-        let mut outcome = Outcome {
+        let mut outcome = RunOutcome {
             seed,
             finding: kind.map(|kind| Finding::new(kind, "<signature>", "<sentence>")),
-            ..Outcome::default()
+            ..RunOutcome::default()
         };
         outcome.requested_faults.insert("kill".to_owned());
         outcome.coverage.add_faults("kill", (*letter != b'n').into());
@@ -61,7 +61,7 @@ fn run(series: &mut Series, engine: &Recorded) -> Result<(), CliError> {
 }
 
 /// Returns the verdicts of the same series when run unsplit, as part 1/1, and as three merged parts.
-fn verdicts(engine: &Recorded, rule: Rule) -> [Verdict; 3] {
+fn verdicts(engine: &Recorded, rule: Rule) -> [RunVerdict; 3] {
     let in_directory = |out: &Path, part| {
         let mut series = open(out, engine, rule, part);
         run(&mut series, engine).unwrap();
@@ -81,17 +81,17 @@ fn verdict_does_not_depend_on_the_number_of_parts() {
     let without_faults = Rule { requires_faults: false, ..Rule::default() };
 
     for (runs, rule, expected) in [
-        ("vvvvvv", Rule::default(), Verdict::Valid),
-        ("nnnnnv", Rule::default(), Verdict::Valid),
-        ("nnnnnn", Rule::default(), Verdict::Unknown),
-        ("nnnnnn", without_faults, Verdict::Valid),
-        ("iiivvv", Rule::default(), Verdict::Valid),
-        ("iiiivv", Rule::default(), Verdict::Unknown),
-        ("vvvvvi", strict, Verdict::Unknown),
-        ("vvuvvv", Rule::default(), Verdict::Unknown),
-        ("uuuuuv", Rule::default(), Verdict::Unknown),
-        ("vvvsvv", Rule::default(), Verdict::Unknown),
-        ("uiifnn", Rule::default(), Verdict::Invalid),
+        ("vvvvvv", Rule::default(), RunVerdict::Valid),
+        ("nnnnnv", Rule::default(), RunVerdict::Valid),
+        ("nnnnnn", Rule::default(), RunVerdict::Unknown),
+        ("nnnnnn", without_faults, RunVerdict::Valid),
+        ("iiivvv", Rule::default(), RunVerdict::Valid),
+        ("iiiivv", Rule::default(), RunVerdict::Unknown),
+        ("vvvvvi", strict, RunVerdict::Unknown),
+        ("vvuvvv", Rule::default(), RunVerdict::Unknown),
+        ("uuuuuv", Rule::default(), RunVerdict::Unknown),
+        ("vvvsvv", Rule::default(), RunVerdict::Unknown),
+        ("uiifnn", Rule::default(), RunVerdict::Invalid),
     ] {
         assert_eq!(verdicts(&Recorded(runs), rule), [expected; 3], "{runs}");
     }
@@ -193,7 +193,7 @@ fn failure_in_a_part_of_an_earlier_release_counts() {
     for (number, rule) in [(1, strict), (2, strict), (3, Rule::default())] {
         run(&mut open(out.path(), &engine, rule, Some(Part { number, count: 3 })), &engine).unwrap();
     }
-    assert_eq!(merge::summarize(&[out.path().to_owned()]).unwrap().verdict(), Verdict::Invalid);
+    assert_eq!(merge::summarize(&[out.path().to_owned()]).unwrap().verdict(), RunVerdict::Invalid);
 }
 
 #[test]

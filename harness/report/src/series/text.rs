@@ -6,7 +6,7 @@ use super::finding::{GroupedFinding, runs_of};
 use super::summary::Summary;
 use crate::render::{Lines, abridged};
 use crate::words::quote;
-use crate::{RunDirectory, TerminalSummary, Verdict};
+use crate::{RunDirectory, RunVerdict, TerminalSummary};
 
 /// A sentence of at most this length fits in one summary row, so it is never shortened.
 const ROW_LENGTH: usize = 96;
@@ -18,7 +18,7 @@ impl Summary {
         let verdict = self.verdict();
         let mut out = TerminalSummary::new(verdict);
         for (directory, known) in self.seen_known_findings() {
-            out.section(Verdict::Unknown, format_args!("{directory}: {}", known.name));
+            out.section(RunVerdict::Unknown, format_args!("{directory}: {}", known.name));
             out.set_badge("known");
             out.sentence(format_args!("Seen in {}.", runs_of(&known.seeds)));
         }
@@ -35,7 +35,7 @@ impl Summary {
         }
         if !is_single {
             out.section(verdict, self.headline());
-            if verdict == Verdict::Valid && self.totals().known_runs > 0 {
+            if verdict == RunVerdict::Valid && self.totals().known_runs > 0 {
                 out.set_badge("all known");
             }
         }
@@ -44,7 +44,7 @@ impl Summary {
             doubts.sentences.iter().for_each(|sentence| out.sentence(sentence));
             // Show the hint only for an unknown verdict. Missing results can't change an invalid one.
             if let Some(hint) = doubts.hint
-                && verdict == Verdict::Unknown
+                && verdict == RunVerdict::Unknown
             {
                 out.field("hint", hint);
             }
@@ -72,7 +72,7 @@ impl Summary {
             self.point_to_report(&mut out, "all runs");
         }
 
-        if verdict == Verdict::Unknown
+        if verdict == RunVerdict::Unknown
             && findings.is_empty()
             && let Some(first) =
                 self.totals().first_inconclusive.as_ref().filter(|first| !first.repeat.is_empty())
@@ -95,7 +95,7 @@ impl Summary {
 
     fn explain(&self, out: &mut TerminalSummary, finding: &GroupedFinding<'_>, is_single: bool) {
         out.finding(finding.verdict, &finding.synopsis());
-        if finding.verdict == Verdict::Invalid && !self.totals().known.is_empty() {
+        if finding.verdict == RunVerdict::Invalid && !self.totals().known.is_empty() {
             out.set_badge("new");
         }
         let is_search = self.subcommand() == "search";
@@ -114,7 +114,7 @@ impl Summary {
                 if is_single { self.counts() } else { format!("Seen in {}", runs_of(&finding.group.seeds)) };
             runs.push('.');
         }
-        if is_search && finding.verdict == Verdict::Invalid {
+        if is_search && finding.verdict == RunVerdict::Invalid {
             let flag = format!("--ignore {}", quote(&abridged(finding.signature)));
             let both = format!("{runs} To skip it: {flag}");
             // Put the flag in the same row as the counts if both fit. Otherwise, add it as a command, which

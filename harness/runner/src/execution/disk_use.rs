@@ -114,7 +114,7 @@ mod tests {
         let roles = Roles::new(vec![role("db", cluster(2)), role("api", [NodeId(3)].into())], 0);
         let disk_uses = cluster(3).into_iter().zip([db, db, LOG]).collect();
         let mut ending = Ending { disk_uses, ..Ending::default() };
-        let mut record = Observed::default().into_record(&raft_plan().layout, 0, report::Verdict::Unknown);
+        let mut record = Observed::default().into_record(&raft_plan().layout, 0, report::RunVerdict::Unknown);
         for fault in faults {
             record.coverage.add_faults(fault.kind().name(), 1);
             ending.played.faults.push(injected(fault.clone(), true, ""));

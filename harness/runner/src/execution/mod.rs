@@ -1,5 +1,5 @@
-//! Runs clients and faults, and records the history. The result is an [`Outcome`](outcome::Outcome), from
-//! which the `results` module derives the verdict.
+//! Runs clients and faults, and records the history. The result is an [`outcome::ExecutionOutcome`],
+//! from which the `results` module derives the verdict.
 
 mod aftermath;
 mod any_history;

@@ -14,7 +14,7 @@ use crate::cluster::disks::DiskUse;
 use crate::cluster::failures::NodeFailure;
 
 /// A run that has ended, and whose history has been checked.
-pub(crate) struct Outcome {
+pub(crate) struct ExecutionOutcome {
     pub(crate) recorder: Arc<Recorder>,
     /// Everything that the phases have recorded. It has no verdict and no findings yet.
     pub(crate) record: RealRun,

@@ -7,7 +7,7 @@ use std::path::Path;
 use checker::{Diagnosis, Leadership, Writes};
 use itertools::Itertools as _;
 use nemesis::Nodes;
-use report::{Finding, RecordError, RequestTable, RunRecord, SavedEngine, Verdict};
+use report::{Finding, RecordError, RequestTable, RunRecord, RunVerdict, SavedEngine};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use workload::application;
@@ -101,7 +101,7 @@ pub struct VirtualTime {
 
 impl Observed {
     /// Returns the record of a run with these observations and the nodes of `layout`.
-    pub fn into_record(self, layout: &Layout, seed: u64, verdict: Verdict) -> RealRun {
+    pub fn into_record(self, layout: &Layout, seed: u64, verdict: RunVerdict) -> RealRun {
         let mut record = RunRecord::new(SavedEngine::Run, seed, verdict).with_details(self);
         record.details.leader = Some(layout.leader);
         for role in layout.roles.as_slice() {

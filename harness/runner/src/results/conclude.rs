@@ -7,7 +7,7 @@ use checker::{Assessment, Verdict, Writes};
 use history::{History, Untyped};
 use nemesis::{Fault, Time};
 use report::Commands;
-use report::Verdict::{Invalid, Valid};
+use report::RunVerdict::{Invalid, Valid};
 use serde_json::json;
 
 use crate::cluster::leaders::LeaderChange;
@@ -16,7 +16,7 @@ use crate::directory::{KeptData, RealRunDirectory};
 use crate::error::Error;
 use crate::execution::final_check::Checked;
 use crate::execution::findings::Check;
-use crate::execution::outcome::{Ending, Outcome};
+use crate::execution::outcome::{Ending, ExecutionOutcome};
 use crate::execution::play::Played;
 use crate::logs::{self, Growth};
 use crate::results::details::write_logs;
@@ -29,14 +29,14 @@ const CERTIFICATES: &str = "certificate.json";
 /// Decides the verdict, writes the run's record and HTML report, and deletes node data that is not needed.
 /// The record stores `case_file`, and the shell `commands` that check and repeat the run.
 pub(crate) fn conclude(
-    outcome: Outcome,
+    outcome: ExecutionOutcome,
     output: &[Growth],
     plan: &Plan,
     directory: &RealRunDirectory,
     case_file: Option<&str>,
     commands: Commands,
 ) -> Result<RealRun, Error> {
-    let Outcome { recorder, mut record, mut ending, checked } = outcome;
+    let ExecutionOutcome { recorder, mut record, mut ending, checked } = outcome;
     let layout = &plan.layout;
     let mut history = checked.history.untyped();
     redact_errors(&mut history, layout);

@@ -12,7 +12,7 @@ use history::{History, Pairing, Plain, Untyped};
 use itertools::Itertools as _;
 use maud::{Html, html};
 use report::page::{LogLine, RunPage, log_section, request_table};
-use report::{Coverage, Kind, RunRecord, SavedEngine, Source, Verdict};
+use report::{Coverage, Kind, RunRecord, RunVerdict, SavedEngine, Source};
 use workload::application::Ruling;
 
 use super::{Observed, Program, RealRun, Sent, Untested};
@@ -45,7 +45,7 @@ pub fn html_of_stored_run(
     directory: &Path,
     fallback_title: &str,
     checked: CheckedHistory<'_>,
-    verdict: Verdict,
+    verdict: RunVerdict,
     reason: Option<&str>,
 ) -> String {
     drop_outdated_findings(&mut record, verdict, checked.assessment);
@@ -133,7 +133,7 @@ fn title(Program { system, path, .. }: &Program, workload: &str, faults: &str, s
 
 /// Drops the stored findings that a recheck of the history didn't confirm, for example because it used a
 /// different isolation level.
-fn drop_outdated_findings(record: &mut RealRun, verdict: Verdict, assessment: &Assessment) {
+fn drop_outdated_findings(record: &mut RealRun, verdict: RunVerdict, assessment: &Assessment) {
     if verdict != record.verdict {
         record.findings.clear();
         record.doubts.clear();

@@ -11,7 +11,7 @@ use checker::{Circumstances, Diagnosis, Verdict, Why};
 use history::{History, Untyped};
 use itertools::Itertools as _;
 use nemesis::{Roles, Time};
-use report::Verdict::{Invalid, Unknown, Valid};
+use report::RunVerdict::{Invalid, Unknown, Valid};
 use report::{Finding, Kind, Naming};
 use system_file::OutputPatterns;
 use workload::application::{self, Ruling};
@@ -65,7 +65,7 @@ pub(super) struct Facts<'a> {
 
 /// The verdict of a run, and its reasons.
 pub(super) struct Judgment {
-    pub(super) verdict: report::Verdict,
+    pub(super) verdict: report::RunVerdict,
     pub(super) reason: Option<String>,
     /// One finding per signature, the most serious first.
     pub(super) findings: Vec<Finding>,

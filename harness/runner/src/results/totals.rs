@@ -1,24 +1,24 @@
 //! Derives a run's contribution to the totals of a series or a search from its record.
 
-use report::{Finding, Outcome, Severity, Verdict, render};
+use report::{Finding, RunOutcome, RunVerdict, Severity, render};
 
 use super::RealRun;
 
 /// Returns the outcome of a run: its findings, its doubts and its counts.
-pub fn outcome(record: &RealRun) -> Outcome {
+pub fn outcome(record: &RealRun) -> RunOutcome {
     let ops = record.details.figures.ops;
-    let mut outcome = Outcome {
+    let mut outcome = RunOutcome {
         seed: record.seed,
         ops: ops.ok + ops.fail + ops.info,
         faults: record.faults.len() as u64,
         coverage: record.coverage.clone(),
         repeat: record.commands.repeat.clone(),
         directory: record.directory.clone(),
-        ..Outcome::default()
+        ..RunOutcome::default()
     };
 
     // Downgrade findings that didn't make the run invalid, such as a crash without `--fail-on-crash`.
-    let downgraded_to = (record.verdict != Verdict::Invalid).then_some(Severity::Undecided);
+    let downgraded_to = (record.verdict != RunVerdict::Invalid).then_some(Severity::Undecided);
     let findings = record.findings.iter().map(|finding| Finding {
         evidence: evidence(finding, record),
         downgraded_to,
@@ -26,7 +26,7 @@ pub fn outcome(record: &RealRun) -> Outcome {
     });
     outcome.set_findings(findings.chain(record.doubts.iter().cloned()));
     // A series derives its verdict from the findings, so only a valid run may have none.
-    assert_eq!(outcome.finding.is_none(), record.verdict == Verdict::Valid, "{:?}", record.reason);
+    assert_eq!(outcome.finding.is_none(), record.verdict == RunVerdict::Valid, "{:?}", record.reason);
     outcome
 }
 

@@ -155,7 +155,7 @@ pub struct DiskOptions {
     /// Whether a killed node loses its unsynced data.
     pub kind: Disk,
     /// How faulty disks behave, if the run has them.
-    pub faulty: faulty_disk::Settings,
+    pub faulty: faulty_disk::DiskSettings,
     /// Whether to mount faulty disks even if no fault needs them.
     pub always_mounts: bool,
     /// True if a power failure can also lose what nodes wrote before the clients started.

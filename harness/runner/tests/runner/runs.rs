@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nemesis::{Kind, Rhythm, Roles, Schedule, Time};
-use report::{InjectedFault, Verdict};
+use report::{InjectedFault, RunVerdict};
 use runner::systems::{Lookup, find};
 use runner::{Error, Phase, Plan, Progress, RealRun, Silent, execute};
 use serde_json::Value;
@@ -103,13 +103,13 @@ async fn go_until(mut plan: Plan, is_enough: impl Fn(&RealRun) -> bool) -> RealR
 
 #[track_caller]
 fn assert_no_false_alarm(report: &RealRun) {
-    assert!(report.verdict != Verdict::Invalid, "false alarm: {}", reasons_and_notes(report));
+    assert!(report.verdict != RunVerdict::Invalid, "false alarm: {}", reasons_and_notes(report));
 }
 
 #[track_caller]
 fn assert_valid(report: &RealRun) {
     assert_no_false_alarm(report);
-    assert_eq!(report.verdict, Verdict::Valid, "{}", reasons_and_notes(report));
+    assert_eq!(report.verdict, RunVerdict::Valid, "{}", reasons_and_notes(report));
 }
 
 /// Asserts that a short run is invalid. If the run merely missed the bug, the panic message starts with
@@ -121,7 +121,7 @@ fn assert_invalid_with_luck(report: &RealRun) {
     let mut problems = ["findings", "doubts"].into_iter().flat_map(|key| results[key].as_array().unwrap());
     let has_missed = problems.all(|problem| problem["kind"] == "inconclusive");
     assert!(!has_missed, "{BAD_LUCK}the bug did not appear: {}", reasons_and_notes(report));
-    assert_eq!(report.verdict, Verdict::Invalid, "{}", reasons_and_notes(report));
+    assert_eq!(report.verdict, RunVerdict::Invalid, "{}", reasons_and_notes(report));
 }
 
 /// Whether the history is long enough for a verdict.
@@ -188,7 +188,7 @@ async fn lost_data_after_a_kill_is_invalid() {
     let out = tempfile::tempdir().unwrap();
     let killed = plan_with_faults(&out, &[Kind::Kill]);
     let report = detect(killed).await;
-    assert_eq!(report.verdict, Verdict::Invalid, "{:?}", report.reason);
+    assert_eq!(report.verdict, RunVerdict::Invalid, "{:?}", report.reason);
     assert!(report.reason.is_some());
     assert!(faults_took_effect(&report), "{:?}", report.faults);
 
@@ -236,7 +236,7 @@ async fn lost_data_after_a_restart_is_invalid() {
     let out = tempfile::tempdir().unwrap();
     let restarted = plan_with_faults(&out, &[Kind::Restart]);
     let report = detect(restarted).await;
-    assert_eq!(report.verdict, Verdict::Invalid, "{}", reasons_and_notes(&report));
+    assert_eq!(report.verdict, RunVerdict::Invalid, "{}", reasons_and_notes(&report));
     assert!(faults_took_effect(&report), "{:?}", report.faults);
     assert!(!reasons_and_notes(&report).contains("exited unexpectedly"), "{}", reasons_and_notes(&report));
     let death = &lines(directory_of(&report), "restart")[1]["value"]["evidence"]["deaths"][0];
@@ -262,7 +262,7 @@ async fn restart_of_a_node_that_must_be_killed_counts_only_with_a_finding() {
     let fault = &report.faults[0];
     // A forced restart only counts as effective if a finding follows. That usually happens here, because the
     // server loses its data.
-    assert_eq!(fault.took_effect(), report.verdict == Verdict::Invalid, "{fault}");
+    assert_eq!(fault.took_effect(), report.verdict == RunVerdict::Invalid, "{fault}");
     let was_forced = fault.reason().ends_with("no process stopped when it was asked to");
     assert!(was_forced || fault.ops == 0, "{fault}");
     let death = &lines(directory_of(&report), "restart")[1]["value"]["evidence"]["deaths"][0];
@@ -301,7 +301,7 @@ async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
 async fn fail_fast_ends_the_run_at_the_first_violation() {
     let out = tempfile::tempdir().unwrap();
     let report = detect(plan_with_defect(&out, "invented-values")).await;
-    assert_eq!(report.verdict, Verdict::Invalid, "{:?}", report.reason);
+    assert_eq!(report.verdict, RunVerdict::Invalid, "{:?}", report.reason);
     let why = report.details.notes.iter().find(|note| note.starts_with("ended early"));
     assert!(why.is_some_and(|note| note.contains("returned 4711")), "{:?}", report.details.notes);
     assert_eq!(
@@ -326,7 +326,7 @@ async fn fail_fast_does_not_end_a_valid_run() {
 async fn data_that_no_client_wrote_is_invalid() {
     let out = tempfile::tempdir().unwrap();
     let report = go(plan_with_defect(&out, "text-values")).await.unwrap();
-    assert_eq!(report.verdict, Verdict::Invalid, "{}", reasons_and_notes(&report));
+    assert_eq!(report.verdict, RunVerdict::Invalid, "{}", reasons_and_notes(&report));
 
     let words = "a value that no client wrote: `blah`";
     let results = fs::read_to_string(directory_of(&report).join("results.json")).unwrap();
@@ -345,7 +345,7 @@ async fn data_that_no_client_wrote_is_invalid() {
 async fn nodes_without_replication_are_invalid() {
     let out = tempfile::tempdir().unwrap();
     let report = detect(plan_with_nodes(&out, 3)).await;
-    assert_eq!(report.verdict, Verdict::Invalid);
+    assert_eq!(report.verdict, RunVerdict::Invalid);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -354,7 +354,7 @@ async fn faults_without_effect_make_the_verdict_unknown() {
     let out = tempfile::tempdir().unwrap();
     let alone = plan_with_faults(&out, &[Kind::Partition]);
     let report = go_until(alone, has_many_ops).await;
-    assert_eq!(report.verdict, Verdict::Unknown);
+    assert_eq!(report.verdict, RunVerdict::Unknown);
     let reason = report.reason.unwrap();
     assert!(reason.contains("none had an effect") && reason.contains("needs 2 nodes"), "{reason}");
 }
@@ -366,7 +366,7 @@ async fn kinds_of_fault_without_time_are_reported_as_untested() {
     let mut short = plan_with_faults(&out, &[Kind::Pause, Kind::Kill]);
     short.injection.rhythm = Rhythm { calm: millis(300), on: millis(1500), off: LONG };
     let report = go_until(short, has_ops_and_effective_fault).await;
-    assert_eq!(report.verdict, Verdict::Unknown);
+    assert_eq!(report.verdict, RunVerdict::Unknown);
     let results = fs::read_to_string(directory_of(&report).join("results.json")).unwrap();
     let results: Value = serde_json::from_str(&results).unwrap();
     assert_eq!(results["untested"].as_array().unwrap().len(), 1);
@@ -382,7 +382,7 @@ async fn cancelled_run_ends_immediately() {
     let mut endless = plan(&out);
     endless.load.time_limit = Duration::from_hours(1);
     let report = run(endless, Arc::new(CancelAt(Phase::Running, cancel.clone())), cancel).await.unwrap();
-    assert_eq!(report.verdict, Verdict::Unknown);
+    assert_eq!(report.verdict, RunVerdict::Unknown);
     assert!(report.reason.unwrap().contains("interrupted"));
 }
 
@@ -405,7 +405,7 @@ async fn run_that_is_cancelled_in_any_phase_is_unknown_and_has_a_report() {
         let out = tempfile::tempdir().unwrap();
         let cancel = CancellationToken::new();
         let report = run(plan(&out), Arc::new(CancelAt(phase, cancel.clone())), cancel).await.unwrap();
-        assert_eq!(report.verdict, Verdict::Unknown, "{phase:?}");
+        assert_eq!(report.verdict, RunVerdict::Unknown, "{phase:?}");
         assert!(report.reason.as_ref().unwrap().contains("interrupted"), "{phase:?}");
         assert!(directory_of(&report).join("report.html").exists(), "{phase:?}");
     }
@@ -493,7 +493,7 @@ async fn assert_exit_is_detected(kinds: &[Kind]) {
     plan.injection.rhythm =
         Rhythm { calm: Duration::from_secs(1), on: millis(300), off: Duration::from_secs(9) };
     let report = run(plan, Arc::new(EndNode(out.path().to_owned())), CancellationToken::new()).await.unwrap();
-    assert_ne!(report.verdict, Verdict::Valid);
+    assert_ne!(report.verdict, RunVerdict::Valid);
     let said = reasons_and_notes(&report);
     assert!(said.contains("n1 exited unexpectedly (exit 3)"), "{said}");
 }

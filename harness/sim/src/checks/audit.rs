@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use raft::{Bugs, Entry, Term};
 
-use super::failure::Failure;
+use super::failure::FailedCheck;
 
 /// The applied entries and term changes of a cluster, stamped with the simulator's true time.
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Timeline {
 #[derive(Default)]
 pub(crate) struct Findings {
     /// The first violation.
-    pub(crate) violation: Option<Failure>,
+    pub(crate) violation: Option<FailedCheck>,
     /// The names of the notable events that occurred, for coverage reporting.
     pub(crate) situations: Vec<&'static str>,
 }

@@ -1,33 +1,36 @@
 //! The failed checks of a run. A run stops at the first violated invariant, but several final checks can
 //! fail.
 
-use super::outcome::{Reason, RunOutcome};
+use super::outcome::{Reason, SimOutcome};
 use crate::panics::Panic;
 
 /// One failed check.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Failure {
+pub struct FailedCheck {
     /// The outcome that the run would have if no other check had failed.
-    pub outcome: RunOutcome,
+    pub outcome: SimOutcome,
     pub(crate) reason: Reason,
 }
 
-impl Failure {
-    pub(crate) fn new(outcome: RunOutcome) -> Failure {
-        Failure { reason: outcome.reason(), outcome }
+impl FailedCheck {
+    pub(crate) fn new(outcome: SimOutcome) -> FailedCheck {
+        FailedCheck { reason: outcome.reason(), outcome }
     }
 
-    pub(crate) fn from_panic(panic: Panic) -> Failure {
-        Failure {
-            outcome: RunOutcome::Panicked(panic.to_string()),
+    pub(crate) fn from_panic(panic: Panic) -> FailedCheck {
+        FailedCheck {
+            outcome: SimOutcome::Panicked(panic.to_string()),
             reason: Reason::Assertion(panic.location),
         }
     }
 
     /// Creates the failure for a rule that the end-of-run log audit found violated. It is reported as
     /// `Panicked`, like a failed assertion.
-    pub(crate) fn from_audit(rule: &'static str, details: &str) -> Failure {
-        Failure { outcome: RunOutcome::Panicked(format!("{details} ({rule})")), reason: Reason::Audit(rule) }
+    pub(crate) fn from_audit(rule: &'static str, details: &str) -> FailedCheck {
+        FailedCheck {
+            outcome: SimOutcome::Panicked(format!("{details} ({rule})")),
+            reason: Reason::Audit(rule),
+        }
     }
 
     /// Returns a name that is the same for all runs that failed in this way, such as

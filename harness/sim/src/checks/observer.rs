@@ -7,7 +7,7 @@ use litemap::LiteMap;
 use raft::machine::Attachment;
 use raft::script::{Move, What};
 use raft::{ClientResponse, EntryId, Index, Invariants, NodeId, Raft, RequestId, StateMachine};
-use replica::{CallId, Discarded, Effects, Fate, Noted, Outcome, Replica};
+use replica::{CallId, CallOutcome, Discarded, Effects, Fate, Noted, Replica};
 use wal::Source;
 
 use crate::checks::audit::Timeline;
@@ -115,7 +115,7 @@ impl<'a> Observer<'a> {
             self.check_event(node, event);
         }
         for (call, outcome) in &effects.reply[self.replies..] {
-            self.check_read(replica, *call, matches!(outcome, Outcome::Done(_)));
+            self.check_read(replica, *call, matches!(outcome, CallOutcome::Done(_)));
         }
         self.replies = effects.reply.len();
     }

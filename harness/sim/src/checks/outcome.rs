@@ -148,7 +148,7 @@ impl fmt::Display for Breach {
 
 /// How a run ended.
 #[derive(Clone, PartialEq, Debug)]
-pub enum RunOutcome {
+pub enum SimOutcome {
     /// No check failed, and the cluster recovered.
     Passed,
     /// A violation was detected during the run.
@@ -242,17 +242,17 @@ pub enum OutcomeKind {
     Unknown,
 }
 
-impl RunOutcome {
+impl SimOutcome {
     /// Converts the history checker's verdict into the outcome of a run that passed all other checks.
-    pub(crate) fn from_verdict(verdict: Verdict) -> RunOutcome {
+    pub(crate) fn from_verdict(verdict: Verdict) -> SimOutcome {
         match verdict {
-            Verdict::Valid { .. } => RunOutcome::Passed,
-            Verdict::Invalid { witness } => RunOutcome::Invalid(witness),
+            Verdict::Valid { .. } => SimOutcome::Passed,
+            Verdict::Invalid { witness } => SimOutcome::Invalid(witness),
             Verdict::Unknown { why: Why::OutOfTime } => {
-                RunOutcome::Unknown("the checker ran out of steps".into())
+                SimOutcome::Unknown("the checker ran out of steps".into())
             }
             Verdict::Unknown { why: Why::OutOfMemory } => {
-                RunOutcome::Unknown("the checker ran out of memory".into())
+                SimOutcome::Unknown("the checker ran out of memory".into())
             }
         }
     }
@@ -260,28 +260,28 @@ impl RunOutcome {
     /// The kind of this outcome.
     pub fn kind(&self) -> OutcomeKind {
         match self {
-            RunOutcome::Passed => OutcomeKind::Passed,
-            RunOutcome::Broken(_) => OutcomeKind::Broken,
-            RunOutcome::Panicked(_) => OutcomeKind::Panicked,
-            RunOutcome::Invalid(_) | RunOutcome::InvalidResponse(_) => OutcomeKind::Invalid,
-            RunOutcome::Stuck { .. } => OutcomeKind::Stuck,
-            RunOutcome::Unknown(_) | RunOutcome::Stopped => OutcomeKind::Unknown,
+            SimOutcome::Passed => OutcomeKind::Passed,
+            SimOutcome::Broken(_) => OutcomeKind::Broken,
+            SimOutcome::Panicked(_) => OutcomeKind::Panicked,
+            SimOutcome::Invalid(_) | SimOutcome::InvalidResponse(_) => OutcomeKind::Invalid,
+            SimOutcome::Stuck { .. } => OutcomeKind::Stuck,
+            SimOutcome::Unknown(_) | SimOutcome::Stopped => OutcomeKind::Unknown,
         }
     }
 
     /// Returns the failure reason without run-specific details, so that runs can be compared.
     pub(crate) fn reason(&self) -> Reason {
         match self {
-            RunOutcome::Broken(Breach::Invariant(violation)) => Reason::Property(violation.property()),
-            RunOutcome::Broken(breach) => Reason::Breach(breach.into()),
+            SimOutcome::Broken(Breach::Invariant(violation)) => Reason::Property(violation.property()),
+            SimOutcome::Broken(breach) => Reason::Breach(breach.into()),
             // Extract the source location from "message (file:line)". Only `group` needs this, because a
-            // run's `Failure` stores the location separately.
-            RunOutcome::Panicked(message) => {
+            // run's `FailedCheck` stores the location separately.
+            SimOutcome::Panicked(message) => {
                 let place = message.rsplit_once(" (").map_or(message.as_str(), |(_, place)| place);
                 Reason::Assertion(place.trim_end_matches(')').to_owned())
             }
-            RunOutcome::InvalidResponse(_) => Reason::InvalidResponse,
-            RunOutcome::Stuck { missing, .. } => Reason::Missing(*missing),
+            SimOutcome::InvalidResponse(_) => Reason::InvalidResponse,
+            SimOutcome::Stuck { missing, .. } => Reason::Missing(*missing),
             other => Reason::Kind(other.kind()),
         }
     }
@@ -311,20 +311,20 @@ impl fmt::Display for OutcomeKind {
     }
 }
 
-impl fmt::Display for RunOutcome {
+impl fmt::Display for SimOutcome {
     /// Describes the outcome in one sentence.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            RunOutcome::Passed => f.write_str("all checks passed"),
-            RunOutcome::Broken(breach) => breach.fmt(f),
-            RunOutcome::Panicked(message) => write!(f, "an assertion failed: {message}"),
-            RunOutcome::Invalid(witness) => f.write_str(&witness.sentence),
-            RunOutcome::InvalidResponse(message) => write!(f, "invalid response: {message}"),
-            RunOutcome::Stuck { nodes, .. } => {
+            SimOutcome::Passed => f.write_str("all checks passed"),
+            SimOutcome::Broken(breach) => breach.fmt(f),
+            SimOutcome::Panicked(message) => write!(f, "an assertion failed: {message}"),
+            SimOutcome::Invalid(witness) => f.write_str(&witness.sentence),
+            SimOutcome::InvalidResponse(message) => write!(f, "invalid response: {message}"),
+            SimOutcome::Stuck { nodes, .. } => {
                 write!(f, "the cluster made no progress after all faults were healed: {nodes}")
             }
-            RunOutcome::Unknown(why) => write!(f, "unknown: {why}"),
-            RunOutcome::Stopped => f.write_str("unknown: the run was stopped"),
+            SimOutcome::Unknown(why) => write!(f, "unknown: {why}"),
+            SimOutcome::Stopped => f.write_str("unknown: the run was stopped"),
         }
     }
 }
@@ -342,20 +342,20 @@ mod tests {
 
     #[test]
     fn reason_has_no_details() {
-        let stuck = |missing, nodes: &str| RunOutcome::Stuck { missing, nodes: nodes.to_owned() }.reason();
+        let stuck = |missing, nodes: &str| SimOutcome::Stuck { missing, nodes: nodes.to_owned() }.reason();
         assert_eq!(stuck(Missing::Leader, "n1 is down"), stuck(Missing::Leader, "n2 is down"));
         assert_ne!(stuck(Missing::Leader, ""), stuck(Missing::Entries, ""));
-        let failed = |message: &str| RunOutcome::Panicked(message.to_owned()).reason();
+        let failed = |message: &str| SimOutcome::Panicked(message.to_owned()).reason();
         assert_eq!(failed("7 is too much (log.rs:12)"), failed("9 is too much (log.rs:12)"));
         assert_ne!(failed("7 is too much (log.rs:12)"), failed("7 is too much (log.rs:13)"));
-        assert_eq!(RunOutcome::InvalidResponse("no key 7".to_owned()).group(), "history: invalid response");
+        assert_eq!(SimOutcome::InvalidResponse("no key 7".to_owned()).group(), "history: invalid response");
         let node = NodeId(1);
         let rejected =
-            |why: &str| RunOutcome::Broken(Breach::RefusedToStart { node, why: why.to_owned() }).reason();
+            |why: &str| SimOutcome::Broken(Breach::RefusedToStart { node, why: why.to_owned() }).reason();
         assert_eq!(rejected("a gap"), rejected("a checksum"));
         assert_ne!(
             rejected("a gap"),
-            RunOutcome::Broken(Breach::Diverged { node, why: "a gap".to_owned() }).reason()
+            SimOutcome::Broken(Breach::Diverged { node, why: "a gap".to_owned() }).reason()
         );
     }
 }

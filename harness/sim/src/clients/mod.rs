@@ -220,10 +220,10 @@ impl<M: Machine> Clients<M> {
         &mut self,
         cluster: &mut SimCluster<M>,
         open: &Open<M::Query>,
-        outcome: replica::Outcome<M::Reply>,
+        outcome: replica::CallOutcome<M::Reply>,
     ) {
         let process = open.process;
-        if open.request.has_id() && matches!(outcome, replica::Outcome::Done(_)) {
+        if open.request.has_id() && matches!(outcome, replica::CallOutcome::Done(_)) {
             cluster.coverage.answered_again += u64::from(open.request.attempts() > 1);
             let client = self.client(process);
             self.sessions.iter_mut().for_each(|sessions| sessions[client].replied());

@@ -21,7 +21,7 @@ use workload::store::InvalidResponse;
 use workload::{ClientSlots, Generator, Turn, Workload};
 
 use crate::checks::digest::Digest;
-use crate::checks::outcome::RunOutcome;
+use crate::checks::outcome::SimOutcome;
 use crate::clients::Counts;
 use crate::shrink::recorded_ops::{ReplayOp, record};
 use crate::system::{Machine, Next, QueryOf, ReplyOf, Responder, Simulated};
@@ -54,7 +54,7 @@ pub(crate) trait Ops<M: Machine> {
         time: u64,
         process: Process,
         changes: bool,
-        outcome: replica::Outcome<M::Reply>,
+        outcome: replica::CallOutcome<M::Reply>,
         responder: Option<Responder<'_, M>>,
     ) -> Result<Then<M::Query>, InvalidResponse>;
 
@@ -102,7 +102,7 @@ pub(crate) trait ClientHistory {
 
     /// Checks the history and returns the result. If the run tested too little to reveal a bug, also returns
     /// a message that says what was missing.
-    fn check(&self) -> (RunOutcome, Option<String>);
+    fn check(&self) -> (SimOutcome, Option<String>);
 
     /// Hashes every line of the history into `digest`.
     fn digest(&self, digest: &mut Digest);
@@ -171,7 +171,7 @@ impl<W: Simulated> Ops<W::Machine> for OpsOf<W> {
         time: u64,
         process: Process,
         changes: bool,
-        outcome: replica::Outcome<ReplyOf<W>>,
+        outcome: replica::CallOutcome<ReplyOf<W>>,
         responder: Option<Responder<'_, W::Machine>>,
     ) -> Result<Then<QueryOf<W>>, InvalidResponse> {
         let last = self.last[self.history.slots.place(process)].as_mut();
@@ -286,15 +286,15 @@ impl<O: Operation<Ret: Debug> + Debug + 'static> ClientHistory for HistoryOf<O> 
         self.counts
     }
 
-    fn check(&self) -> (RunOutcome, Option<String>) {
+    fn check(&self) -> (SimOutcome, Option<String>) {
         let mut pairing = Pairing::default();
         self.lines.iter().cloned().for_each(|line| pairing.push(line));
         let history = pairing.finish();
         let budget = Budget { time: Duration::MAX, memory: CHECK_MEMORY, steps: CHECK_STEPS };
         let verdicts = self.checkers.iter().map(|checker| checker.check(&history, &budget));
         let outcome = verdicts.reduce(Verdict::and).map_or_else(
-            || RunOutcome::Unknown("no checker exists for this workload".to_owned()),
-            RunOutcome::from_verdict,
+            || SimOutcome::Unknown("no checker exists for this workload".to_owned()),
+            SimOutcome::from_verdict,
         );
         (outcome, unproven(&history))
     }

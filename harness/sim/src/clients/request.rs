@@ -23,7 +23,7 @@
 
 use history::Process;
 use raft::{RequestId, SessionId};
-use replica::{Call, Outcome, Unknown};
+use replica::{Call, CallOutcome, Unknown};
 
 /// How long a client with a session waits before it retries at the next node, in nanoseconds. The first
 /// attempt may still be in progress by then, which tests that sessions deduplicate concurrent attempts.
@@ -67,7 +67,7 @@ impl Session {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Response<R> {
     /// The node has replied.
-    Reply(Outcome<R>),
+    Reply(CallOutcome<R>),
     /// The node had no running process.
     Refused,
     /// No reply will arrive. The string gives the reason.
@@ -77,12 +77,12 @@ pub(crate) enum Response<R> {
 impl<R> Response<R> {
     /// Whether the call may have been executed, or may still be.
     fn is_indeterminate(&self) -> bool {
-        matches!(self, Response::Reply(Outcome::Unknown(_)) | Response::Lost(_))
+        matches!(self, Response::Reply(CallOutcome::Unknown(_)) | Response::Lost(_))
     }
 
     /// True if a retry can't reveal anything more about the outcome.
     fn is_final(&self) -> bool {
-        matches!(self, Response::Reply(Outcome::Done(_) | Outcome::Unknown(Unknown::Forgotten)))
+        matches!(self, Response::Reply(CallOutcome::Done(_) | CallOutcome::Unknown(Unknown::Forgotten)))
     }
 }
 
@@ -136,10 +136,10 @@ mod tests {
     use super::*;
 
     const LOST: Response<u8> = Response::Lost("the connection broke");
-    const REPLY: Response<u8> = Response::Reply(Outcome::Done(7));
-    const FAILED: Response<u8> = Response::Reply(Outcome::Failed(Failed::Overwritten));
-    const UNKNOWN: Response<u8> = Response::Reply(Outcome::Unknown(Unknown::Timeout));
-    const FORGOTTEN: Response<u8> = Response::Reply(Outcome::Unknown(Unknown::Forgotten));
+    const REPLY: Response<u8> = Response::Reply(CallOutcome::Done(7));
+    const FAILED: Response<u8> = Response::Reply(CallOutcome::Failed(Failed::Overwritten));
+    const UNKNOWN: Response<u8> = Response::Reply(CallOutcome::Unknown(Unknown::Timeout));
+    const FORGOTTEN: Response<u8> = Response::Reply(CallOutcome::Unknown(Unknown::Forgotten));
 
     fn change() -> Call<()> {
         Call::Write { request: None, command: Bytes::new() }

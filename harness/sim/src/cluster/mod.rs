@@ -37,7 +37,7 @@ use raft::machine::Attachment;
 use raft::{Bugs, EntryId, Envelope, Index, Membership, NodeId, Role, Term};
 use rand::{Rng, RngExt};
 use rand_chacha::ChaCha8Rng;
-use replica::{Call, CallId, Effects, Event, Halt, Outcome};
+use replica::{Call, CallId, CallOutcome, Effects, Event, Halt};
 use wal::{Source, Ticket};
 
 use crate::checks::coverage::Coverage;
@@ -53,7 +53,7 @@ use crate::cluster::node::{Node, NodeState};
 use crate::cluster::second_core::{Input, SecondCore, SecondPlane};
 use crate::cluster::transfers::LeaderTransfers;
 use crate::random::RandomStream;
-use crate::run::settings::Settings;
+use crate::run::settings::SimSettings;
 use crate::run::variant::Placement;
 use crate::system::{Background, Machine};
 
@@ -66,8 +66,8 @@ const POWER_BACK: u64 = 200_000_000;
 /// thousand events.
 const MAX_EVENTS_PER_SECOND: u64 = 1_000_000;
 
-/// The highest base latencies, in nanoseconds, at which `Settings::uneven` may slow down a link, a disk sync
-/// and an event loop iteration. These limits keep heartbeats within the election timeout.
+/// The highest base latencies, in nanoseconds, at which `SimSettings::uneven` may slow down a link, a disk
+/// sync and an event loop iteration. These limits keep heartbeats within the election timeout.
 const SLOWEST_LINK: u64 = 20_000_000;
 const SLOWEST_SYNC: u64 = 5_000_000;
 const SLOWEST_TURN: u64 = 500_000;
@@ -127,7 +127,7 @@ pub(crate) struct Strobe {
 /// A notification that [`SimCluster::advance`] returns to the run's main loop.
 pub(crate) enum Notice<R> {
     /// The outcome of a call reaches its client.
-    Answer(CallId, Outcome<R>),
+    Answer(CallId, CallOutcome<R>),
     /// The call found no running process, and certainly had no effect.
     Refused(CallId),
     /// The process of a node ended.
@@ -141,7 +141,7 @@ pub(crate) enum Notice<R> {
 pub(crate) struct ClusterConfig {
     pub(crate) nodes: u16,
     pub(crate) seed: u64,
-    pub(crate) settings: Settings,
+    pub(crate) settings: SimSettings,
     pub(crate) bugs: Bugs,
     /// Whether processes run [background work](Background) in addition to the state machine.
     pub(crate) has_background: bool,
@@ -390,7 +390,7 @@ impl<M: Machine> SimCluster<M> {
     /// Makes links fast and uniform, and disables stalls and power cuts, so that the cluster can be expected
     /// to make progress.
     pub(crate) fn calm(&mut self) {
-        self.network.calm(Settings::plain().link_delay);
+        self.network.calm(SimSettings::plain().link_delay);
         self.calm_second();
         self.config.settings.stalls = false;
         if self.config.settings.power_cut_within.take().is_some() {
@@ -696,7 +696,7 @@ impl<M: Machine> SimCluster<M> {
     }
 }
 
-/// Chooses which disks, event loops and links to slow down when `Settings::uneven` is set.
+/// Chooses which disks, event loops and links to slow down when `SimSettings::uneven` is set.
 struct Uneven {
     rng: ChaCha8Rng,
     enabled: bool,

@@ -22,7 +22,7 @@ use raft::{Change, Membership, NodeId};
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
 use rand_chacha::ChaCha8Rng;
-use replica::{Call, CallId, Outcome};
+use replica::{Call, CallId, CallOutcome};
 
 use crate::cluster::node::NodeState;
 use crate::cluster::second_core::SecondCore as _;
@@ -129,7 +129,7 @@ impl Operator {
         &mut self,
         cluster: &mut SimCluster<M>,
         call: CallId,
-        outcome: &Outcome<M::Reply>,
+        outcome: &CallOutcome<M::Reply>,
     ) -> bool {
         if call.0 < FIRST_CALL {
             return false;
@@ -138,8 +138,8 @@ impl Operator {
         if self.pending.as_ref().is_some_and(|pending| pending.call == call) {
             self.pending = None;
             match outcome {
-                Outcome::Unknown(_) => {}
-                Outcome::Leads(_) => cluster.coverage.transfers += 1,
+                CallOutcome::Unknown(_) => {}
+                CallOutcome::Leads(_) => cluster.coverage.transfers += 1,
                 _ => cluster.membership_unsure_until = 0,
             }
         }

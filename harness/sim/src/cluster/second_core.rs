@@ -19,14 +19,14 @@ use nemesis::Link;
 use raft::{Bugs, NodeId, Now};
 use rand::{Rng, RngExt};
 use rand_chacha::ChaCha8Rng;
-use replica::{Call, CallId, Event, Outcome};
+use replica::{Call, CallId, CallOutcome, Event};
 
 use super::{Notice, STALL, STALL_EVERY, SimCluster, SimEvent, slot_at};
 use crate::checks::outcome::Breach;
 use crate::cluster::network::{Arrival, Arrivals, Network, Parcel};
 use crate::cluster::node::{Node, NodeState};
 use crate::random::RandomStream;
-use crate::run::settings::Settings;
+use crate::run::settings::SimSettings;
 use crate::run::variant::Placement;
 use crate::system::Machine;
 
@@ -113,7 +113,7 @@ pub(crate) struct Process<'a> {
     pub(crate) bugs: Bugs,
     /// Whether faults are over, and progress is required.
     pub(crate) is_calm: bool,
-    pub(crate) settings: &'a Settings,
+    pub(crate) settings: &'a SimSettings,
     /// The strategy for placing the cache's shards on nodes.
     pub(crate) placement: Placement,
 }
@@ -141,7 +141,7 @@ pub(crate) struct Output<M: Machine> {
     pub(crate) send: Vec<(NodeId, u64, MessageOf<M>)>,
     /// The incoming connections to close, each as the sending node and the connection number.
     pub(crate) close: Vec<(NodeId, u64)>,
-    pub(crate) reply: Vec<(CallId, Outcome<M::Reply>)>,
+    pub(crate) reply: Vec<(CallId, CallOutcome<M::Reply>)>,
     /// Calls to the replica. Their outcomes are not reported.
     pub(crate) calls: Vec<Call<M::Query>>,
     /// The delay until the next event loop iteration, unless an input arrives first.
@@ -245,7 +245,7 @@ impl<M: Machine> SimCluster<M> {
     /// Makes the data plane's links fast, and disables its random behavior that could prevent progress.
     pub(super) fn calm_second(&mut self) {
         self.second.is_calm = true;
-        self.second.network.calm(Settings::plain().link_delay);
+        self.second.network.calm(SimSettings::plain().link_delay);
         self.nodes.iter_mut().filter_map(|node| node.second.as_mut()).for_each(|second| second.core.calm());
     }
 

@@ -13,7 +13,7 @@ fn cluster(nodes: u16) -> SimCluster<kv::Store> {
 }
 
 fn cluster_of(seed: u64, nodes: u16) -> SimCluster<kv::Store> {
-    let (settings, bugs) = (Settings::plain(), Bugs::none());
+    let (settings, bugs) = (SimSettings::plain(), Bugs::none());
     let mut cluster = SimCluster::new(ClusterConfig {
         nodes,
         seed,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use litemap::LiteMap;
 use nemesis::{NodeId, Nodes};
-use replica::{Call, CallId, Outcome};
+use replica::{Call, CallId, CallOutcome};
 
 use crate::cluster::{SimCluster, index_of};
 use crate::system::Machine;
@@ -51,9 +51,9 @@ impl<M: Machine> SimCluster<M> {
     }
 
     /// Handles the response to a transfer request.
-    pub(crate) fn on_transfer_answer(&mut self, call: CallId, outcome: &Outcome<M::Reply>) {
+    pub(crate) fn on_transfer_answer(&mut self, call: CallId, outcome: &CallOutcome<M::Reply>) {
         if let Some(node) = self.leader_transfers.asked.remove(&call)
-            && let Outcome::Leads(successor) = outcome
+            && let CallOutcome::Leads(successor) = outcome
         {
             self.coverage.transfers += 1;
             self.leader_transfers.successors.insert(node, *successor);

@@ -33,8 +33,8 @@ use self::long_values::LongValues;
 use self::replacements::Replacement;
 use crate::checks::audit::{Audit, Timeline};
 use crate::checks::coverage::Coverage;
-use crate::checks::failure::Failure;
-use crate::checks::outcome::{Breach, Missing, Reason, RunOutcome};
+use crate::checks::failure::FailedCheck;
+use crate::checks::outcome::{Breach, Missing, Reason, SimOutcome};
 use crate::clients::ops::{ClientHistory, Ops};
 use crate::clients::request::Response;
 use crate::clients::{Alarm, Clients, Counts, Issued};
@@ -46,7 +46,7 @@ use crate::cluster::{ClusterConfig, Notice, SimCluster, index_of, slot_at};
 use crate::panics;
 use crate::random::RandomStream;
 use crate::run::options::RunOptions;
-use crate::run::settings::Settings;
+use crate::run::settings::SimSettings;
 use crate::run::variant::Placement;
 use crate::system::{Background as _, Machine};
 
@@ -87,7 +87,7 @@ pub struct RunConfig {
     /// How long clients and faults are active, in virtual time.
     pub(crate) time_limit: Duration,
     /// The settings of the simulated network, disks and nodes.
-    pub settings: Settings,
+    pub settings: SimSettings,
     /// The schedule of faults to inject.
     pub(crate) schedule: Schedule,
     /// The deliberate bugs to enable in the servers.
@@ -116,7 +116,7 @@ pub struct PowerCut {
 #[derive(Clone, Debug)]
 pub struct RunResult {
     /// How the run ended.
-    pub outcome: RunOutcome,
+    pub outcome: SimOutcome,
     /// The time at which the run ended, in virtual nanoseconds.
     pub lasted: u64,
     /// When clients and faults began, in virtual nanoseconds.
@@ -146,7 +146,7 @@ pub struct CheckedRun {
     /// The run's outcome and statistics.
     pub result: RunResult,
     /// The failed checks. The first of them determines `result.outcome`.
-    pub failures: Vec<Failure>,
+    pub failures: Vec<FailedCheck>,
 }
 
 impl From<ObservedRun> for CheckedRun {
@@ -158,7 +158,7 @@ impl From<ObservedRun> for CheckedRun {
 /// The result of a run, its failed checks, and the history of its clients.
 pub(crate) struct ObservedRun {
     pub(crate) result: RunResult,
-    pub(crate) failures: Vec<Failure>,
+    pub(crate) failures: Vec<FailedCheck>,
     pub(crate) history: Box<dyn ClientHistory>,
 }
 
@@ -193,7 +193,7 @@ pub(crate) fn run<M: Machine>(
     let mut run = Run::new(config, ops, needs, options);
     // Report a panic as a failure. The run's state may be inconsistent afterwards, but `finish` only collects
     // what was recorded.
-    match panics::catch(|| run.run()).unwrap_or_else(|panic| Err(vec![Failure::from_panic(panic)])) {
+    match panics::catch(|| run.run()).unwrap_or_else(|panic| Err(vec![FailedCheck::from_panic(panic)])) {
         Ok(outcome) => run.finish(outcome, Vec::new()),
         Err(failures) => run.finish(failures[0].outcome.clone(), failures),
     }
@@ -211,7 +211,7 @@ struct Run<'a, M: Machine> {
     /// The operator, in runs with membership changes or operator-initiated leadership transfers.
     operator: Option<Operator>,
     replacements: Vec<Replacement>,
-    /// The background writer of large values, if the run sets `Settings::limits`.
+    /// The background writer of large values, if the run sets `SimSettings::limits`.
     long_values: Option<LongValues>,
     /// The call ID of the latest probe write, which tests whether a node can commit, and whether that write
     /// succeeded.
@@ -251,7 +251,7 @@ impl<'a, M: Machine> Run<'a, M> {
         let limit = Time::default().after(config.time_limit);
         let roles = Roles::single(nemesis::cluster(config.nodes));
         let nemesis = Nemesis::playing(config.schedule.clone(), roles, nemesis_seed, limit);
-        let Settings { operator_interval, operator_requests, .. } = config.settings;
+        let SimSettings { operator_interval, operator_requests, .. } = config.settings;
         let operator_interval = operator_interval.map(|every| (every.0, operator_requests));
         let replaces = config.schedule.kinds().contains(&nemesis::Kind::Membership);
         let operator = (replaces || operator_interval.is_some()).then(|| {
@@ -280,19 +280,19 @@ impl<'a, M: Machine> Run<'a, M> {
     }
 
     /// Executes all phases of the run. If any checks fail, returns them as the error, the most serious first.
-    fn run(&mut self) -> Result<RunOutcome, Vec<Failure>> {
-        let fail = |outcome| Err(vec![Failure::new(outcome)]);
+    fn run(&mut self) -> Result<SimOutcome, Vec<FailedCheck>> {
+        let fail = |outcome| Err(vec![FailedCheck::new(outcome)]);
         self.start_nodes();
         let limit = self.start + nanoseconds(self.config.time_limit);
         let completed = self.safety(limit) && self.heal() && self.liveness();
         if let Some(breach) = self.cluster.breach.take() {
-            return fail(RunOutcome::Broken(breach));
+            return fail(SimOutcome::Broken(breach));
         }
         if self.options.is_stopped() {
-            return Ok(RunOutcome::Stopped);
+            return Ok(SimOutcome::Stopped);
         }
         if let Some(breach) = self.background_failure() {
-            return fail(RunOutcome::Broken(breach));
+            return fail(SimOutcome::Broken(breach));
         }
 
         // Check the history even if the cluster is stuck, because a safety violation matters more than a
@@ -300,10 +300,10 @@ impl<'a, M: Machine> Run<'a, M> {
         let mut failures = Vec::from_iter(self.audit_log());
         let checked = self.check_history();
         if checked.is_failure() {
-            failures.insert(0, Failure::new(checked.clone()));
+            failures.insert(0, FailedCheck::new(checked.clone()));
         }
         if !completed {
-            failures.push(Failure::new(RunOutcome::Stuck {
+            failures.push(FailedCheck::new(SimOutcome::Stuck {
                 missing: self.missing(),
                 nodes: self.describe_nodes(),
             }));
@@ -313,10 +313,10 @@ impl<'a, M: Machine> Run<'a, M> {
         }
 
         let outcome = match self.compare_states() {
-            RunOutcome::Passed if self.reached_op_limit() => RunOutcome::Unknown(format!(
+            SimOutcome::Passed if self.reached_op_limit() => SimOutcome::Unknown(format!(
                 "the run ended after {MOST_OPS} ops, the most that are kept: use fewer clients or a lower rate"
             )),
-            RunOutcome::Passed => self.check_background().map_or(checked, RunOutcome::Broken),
+            SimOutcome::Passed => self.check_background().map_or(checked, SimOutcome::Broken),
             differing => differing,
         };
         if outcome.is_failure() { fail(outcome) } else { Ok(outcome) }
@@ -579,7 +579,7 @@ impl<'a, M: Machine> Run<'a, M> {
         let cluster = &mut self.cluster;
         match notice {
             Notice::Answer(call, outcome) if call >= PROBE => {
-                self.probe.1 |= call == self.probe.0 && matches!(outcome, replica::Outcome::Done(_));
+                self.probe.1 |= call == self.probe.0 && matches!(outcome, replica::CallOutcome::Done(_));
             }
             Notice::Answer(call, outcome) if LeaderTransfers::is_transfer(call) => {
                 cluster.on_transfer_answer(call, &outcome);
@@ -646,9 +646,9 @@ impl<'a, M: Machine> Run<'a, M> {
 
     // --- outcome ------------------------------------------------------------------------------
 
-    fn check_history(&mut self) -> RunOutcome {
+    fn check_history(&mut self) -> SimOutcome {
         if let Some(response) = self.clients.invalid_response.take() {
-            return RunOutcome::InvalidResponse(response);
+            return SimOutcome::InvalidResponse(response);
         }
         let (outcome, unproven) = self.clients.ops.history().check();
         self.unproven = unproven;
@@ -657,7 +657,7 @@ impl<'a, M: Machine> Run<'a, M> {
 
     /// Runs the workload's own check of the Raft log, if it has one, and records the scenarios covered.
     /// Returns the first violation, except in black-box mode.
-    fn audit_log(&mut self) -> Option<Failure> {
+    fn audit_log(&mut self) -> Option<FailedCheck> {
         let findings = self.audit?(self.cluster.view.timeline.as_ref()?, self.config.bugs);
         self.cluster.coverage.occurred(&findings.situations);
         findings.violation.filter(|_| !self.options.black_box)
@@ -665,14 +665,14 @@ impl<'a, M: Machine> Run<'a, M> {
 
     /// Checks that nodes that applied the same entries have the same state, and that copies of cache shards
     /// match.
-    fn compare_states(&mut self) -> RunOutcome {
+    fn compare_states(&mut self) -> SimOutcome {
         if self.replicas().next().is_none() {
-            return RunOutcome::Stuck { missing: Missing::Node, nodes: "all nodes are down".to_owned() };
+            return SimOutcome::Stuck { missing: Missing::Node, nodes: "all nodes are down".to_owned() };
         }
         let states = self.cluster.compare_states();
         let data = M::Second::compare(&self.cluster.nodes);
         let data = data.map_err(|why| Breach::Cache { node: self.cluster.nodes[0].id, why });
-        states.and(data).map_or_else(RunOutcome::Broken, |()| RunOutcome::Passed)
+        states.and(data).map_or_else(SimOutcome::Broken, |()| SimOutcome::Passed)
     }
 
     /// Returns a violation if background work has failed permanently on any node.
@@ -738,17 +738,17 @@ impl<'a, M: Machine> Run<'a, M> {
     /// Computes [`RunResult::digest`]. The hash includes the error messages in the history. It excludes the
     /// checker's explanation, because the size of a counterexample depends on the time available to reduce
     /// it.
-    fn digest(&self, outcome: &RunOutcome) -> u64 {
+    fn digest(&self, outcome: &SimOutcome) -> u64 {
         let mut digest = self.cluster.digest();
         self.clients.ops.history().digest(&mut digest);
         outcome.kind().hash(&mut digest);
-        if let RunOutcome::Broken(breach) = outcome {
+        if let SimOutcome::Broken(breach) = outcome {
             write!(digest, "{breach}").expect("hashing never fails");
         }
         digest.value()
     }
 
-    fn finish(mut self, outcome: RunOutcome, failures: Vec<Failure>) -> ObservedRun {
+    fn finish(mut self, outcome: SimOutcome, failures: Vec<FailedCheck>) -> ObservedRun {
         let digest = self.digest(&outcome);
         self.cluster.coverage.occurred(&self.clients.ops.situations());
         let moves = self.cluster.view.moves.take().unwrap_or_default();

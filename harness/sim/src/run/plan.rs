@@ -13,7 +13,7 @@ use crate::clients::cache::CacheSettings;
 use crate::clients::event_store::EventStoreSettings;
 use crate::random::RandomStream;
 use crate::run::options::RunOptions;
-use crate::run::settings::Settings;
+use crate::run::settings::SimSettings;
 use crate::run::variant::{OptionError, Placement, Variant};
 use crate::run::{CheckedRun, ObservedRun, RunConfig, RunResult};
 use crate::system::System;
@@ -90,7 +90,7 @@ impl Plan {
     /// Generates the settings and the fault schedule for this seed.
     pub fn config(&self, seed: u64) -> RunConfig {
         let limit = Time::default().after(self.time_limit);
-        let settings = Settings::draw(self.nodes, &mut RandomStream::Settings.rng(seed));
+        let settings = SimSettings::draw(self.nodes, &mut RandomStream::Settings.rng(seed));
         let drawn_schedule = || {
             let drawn = RandomStream::Schedule.rng(seed).next_u64();
             Schedule::overlapping(drawn, &self.kinds, usize::from(self.nodes), limit)
@@ -114,7 +114,7 @@ impl Plan {
             System::Raft => settings,
             System::EventStore => {
                 let own = EventStoreSettings::draw(self.workload, &mut RandomStream::EventStore.rng(seed));
-                Settings { event_store: Some(own), ..settings }
+                SimSettings { event_store: Some(own), ..settings }
             }
             System::Cache => {
                 settings.for_cache(CacheSettings::draw(self.workload, &mut RandomStream::Cache.rng(seed)))

@@ -50,7 +50,7 @@ impl OperatorRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Limits {
-    /// The maximum number of sessions that a node keeps. Ignored if [`Settings::sessions`] is set, so that
+    /// The maximum number of sessions that a node keeps. Ignored if [`SimSettings::sessions`] is set, so that
     /// client sessions aren't evicted.
     pub sessions: usize,
     /// How many bytes of uncommitted entries a leader accepts.
@@ -61,8 +61,8 @@ pub struct Limits {
 
 /// The simulated environment of one run: network, disk and node speeds, and the nodes' configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Settings {
+#[serde(deny_unknown_fields, expecting = "struct Settings")]
+pub struct SimSettings {
     /// How long messages between nodes take.
     #[serde(rename = "pace")]
     pub link_delay: LinkDelay,
@@ -135,12 +135,12 @@ pub struct Settings {
     pub event_store: Option<EventStoreSettings>,
 }
 
-impl Settings {
+impl SimSettings {
     /// Generates random settings for a cluster of this size.
-    pub(crate) fn draw(nodes: u16, rng: &mut ChaCha8Rng) -> Settings {
+    pub(crate) fn draw(nodes: u16, rng: &mut ChaCha8Rng) -> SimSettings {
         let least = *pick(rng, &[50_000, 200_000, 1_000_000, 5_000_000, 20_000_000]);
         let spread = *pick(rng, &[0, 100_000, 1_000_000, 10_000_000, 150_000_000]);
-        let drawn = Settings {
+        let drawn = SimSettings {
             link_delay: LinkDelay { least, spread, ordered: rng.random_bool(0.7) },
             turn: *pick(rng, &[10_000, 50_000, 500_000]),
             sync: *pick(rng, &[0, 1_000_000, 5_000_000, 20_000_000]),
@@ -152,7 +152,7 @@ impl Settings {
             call_timeout: Duration::from_millis(*pick(rng, &[300, 700, 5_000])),
             client_nodes: if rng.random_bool(0.3) { rng.random_range(1..=nodes) } else { nodes },
             sessions: rng.random_bool(0.5),
-            ..Settings::plain()
+            ..SimSettings::plain()
         };
         let snapshots = rng.random_bool(0.75).then(|| frequent_snapshots(rng));
         let lease = rng.random_bool(0.25).then(|| *pick(rng, &[10, 50, 300]));
@@ -162,12 +162,12 @@ impl Settings {
         let window = if drawn.link_delay.ordered { drawn.window } else { drawn.window.min(8) };
         let (uneven, stalls) = (rng.random_bool(0.5), rng.random_bool(0.5));
         let limits = rng.random_bool(0.5).then(|| low_limits(nodes, rng));
-        Settings { window, snapshots, lease, operator_interval, uneven, stalls, limits, ..drawn }
+        SimSettings { window, snapshots, lease, operator_interval, uneven, stalls, limits, ..drawn }
     }
 
     /// Returns fixed settings for a fast, uniform cluster.
-    pub fn plain() -> Settings {
-        Settings {
+    pub fn plain() -> SimSettings {
+        SimSettings {
             link_delay: LinkDelay { least: 200_000, spread: 0, ordered: true },
             turn: 10_000,
             sync: 0,
@@ -196,9 +196,9 @@ impl Settings {
 
     /// Adapts the settings to a user's schedule, by disabling lease reads if it has clock faults.
     #[must_use]
-    pub(crate) fn for_schedule(self, schedule: &Schedule) -> Settings {
+    pub(crate) fn for_schedule(self, schedule: &Schedule) -> SimSettings {
         let lease = self.lease.filter(|_| !schedule.kinds().contains(&Kind::Clock));
-        Settings { lease, ..self }
+        SimSettings { lease, ..self }
     }
 
     /// Adapts the settings to the cache. Clients have no sessions, and extra writes add keys that expire.
@@ -208,7 +208,7 @@ impl Settings {
     /// write. Async mode also has no random member removals, because a removed process could lose writes
     /// without the history showing why.
     #[must_use]
-    pub(crate) fn for_cache(self, cache: CacheSettings) -> Settings {
+    pub(crate) fn for_cache(self, cache: CacheSettings) -> SimSettings {
         let limits = Limits { sessions: replica::sessions::LIMIT, uncommitted: 64 << 20, value: 300 };
         let limits = cache.window.is_none().then_some(limits);
         let is_sync = cache.window.is_none();
@@ -217,24 +217,32 @@ impl Settings {
         // clocks to bound the age of lost writes.
         let lease = self.lease.filter(|_| is_sync);
         let cache = Some(cache);
-        Settings { sessions: false, limits, lease, operator_interval, power_cut_within: None, cache, ..self }
+        SimSettings {
+            sessions: false,
+            limits,
+            lease,
+            operator_interval,
+            power_cut_within: None,
+            cache,
+            ..self
+        }
     }
 
     /// Lets the operator make random membership changes and leadership transfers only if `kinds` includes
     /// those faults.
     #[must_use]
-    pub(crate) fn for_faults(self, kinds: &[Kind]) -> Settings {
+    pub(crate) fn for_faults(self, kinds: &[Kind]) -> SimSettings {
         match OperatorRequest::of(kinds) {
-            Some(operator_requests) => Settings { operator_requests, ..self },
-            None => Settings { operator_interval: None, ..self },
+            Some(operator_requests) => SimSettings { operator_requests, ..self },
+            None => SimSettings { operator_interval: None, ..self },
         }
     }
 
     /// If `kinds` includes power cuts, enables cuts between disk changes in half of the runs.
     #[must_use]
-    pub(crate) fn with_power_cuts(self, kinds: &[Kind], rng: &mut ChaCha8Rng) -> Settings {
+    pub(crate) fn with_power_cuts(self, kinds: &[Kind], rng: &mut ChaCha8Rng) -> SimSettings {
         let goes = kinds.contains(&Kind::Power) && rng.random_bool(0.5);
-        Settings { power_cut_within: goes.then(|| *pick(rng, &[300, 1_000, 3_000])), ..self }
+        SimSettings { power_cut_within: goes.then(|| *pick(rng, &[300, 1_000, 3_000])), ..self }
     }
 
     /// Picks the drift that a node's clock has while no fault is active, in percent. With lease reads, it is
@@ -297,9 +305,9 @@ mod tests {
 
     #[test]
     fn most_runs_have_snapshots_and_some_have_leases() {
-        let drawn: Vec<Settings> =
-            (0..400).map(|seed| Settings::draw(5, &mut ChaCha8Rng::seed_from_u64(seed))).collect();
-        let share = |of: &dyn Fn(&Settings) -> bool| drawn.iter().filter(|drawn| of(drawn)).count();
+        let drawn: Vec<SimSettings> =
+            (0..400).map(|seed| SimSettings::draw(5, &mut ChaCha8Rng::seed_from_u64(seed))).collect();
+        let share = |of: &dyn Fn(&SimSettings) -> bool| drawn.iter().filter(|drawn| of(drawn)).count();
         assert!((260..340).contains(&share(&|drawn| drawn.snapshots.is_some())));
         assert!((70..130).contains(&share(&|drawn| drawn.lease.is_some())));
     }
@@ -307,13 +315,13 @@ mod tests {
     /// Older replay files lack `wish`, the serialized name of `operator_requests`. It must default to `Any`.
     #[test]
     fn older_file_allows_all_operator_requests() {
-        let settings = Settings { operator_interval: Some(Span::seconds(3)), ..Settings::plain() };
+        let settings = SimSettings { operator_interval: Some(Span::seconds(3)), ..SimSettings::plain() };
         let mut written = serde_json::to_value(&settings).unwrap();
         assert_eq!(written.get("wish"), None);
-        assert_eq!(serde_json::from_value::<Settings>(written.clone()).unwrap(), settings);
+        assert_eq!(serde_json::from_value::<SimSettings>(written.clone()).unwrap(), settings);
         written["wish"] = "members".into();
         assert_eq!(
-            serde_json::from_value::<Settings>(written).unwrap().operator_requests,
+            serde_json::from_value::<SimSettings>(written).unwrap().operator_requests,
             OperatorRequest::Members
         );
     }
@@ -324,12 +332,12 @@ mod tests {
             |percent| Aim::NodeFault { who: Who::All, node_fault: NodeFault::Clock(Skew::Drift { percent }) };
         let at = |percent| Step::at(Time(0), Time(1), aim(percent));
         let schedule = || Schedule::from(vec![at(50), at(-50), at(3)]);
-        let leased = Settings { lease: Some(150), ..Settings::plain() };
+        let leased = SimSettings { lease: Some(150), ..SimSettings::plain() };
         assert_eq!(leased.within_leases(schedule()).steps, [at(15), at(-15), at(3)]);
-        assert_eq!(Settings::plain().within_leases(schedule()).steps, schedule().steps);
+        assert_eq!(SimSettings::plain().within_leases(schedule()).steps, schedule().steps);
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         assert!((0..50).map(|_| leased.usual_drift(&mut rng)).all(|drift| [-15, 0, 15].contains(&drift)));
-        assert_eq!(Settings::plain().usual_drift(&mut rng), 0);
+        assert_eq!(SimSettings::plain().usual_drift(&mut rng), 0);
         assert_eq!(leased.for_schedule(&schedule()).lease, None, "the user's clock faults come first");
     }
 }

@@ -29,10 +29,10 @@ use engine::{Reducer, Reducible};
 use nemesis::{AppliedFault, Schedule, Step, Time, cluster};
 use workload::registry::Entry;
 
-use crate::checks::outcome::{Reason, RunOutcome};
+use crate::checks::outcome::{Reason, SimOutcome};
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
-use crate::run::settings::Settings;
+use crate::run::settings::SimSettings;
 use crate::run::variant::Variant;
 use crate::run::{ObservedRun, RunConfig, RunResult, nanoseconds};
 use crate::shrink::recorded_ops::ReplayOp;
@@ -156,7 +156,7 @@ impl Reducible for Goal<'_> {
         let has_failure =
             observed.select(self.reason).is_some_and(|position| position == 0 || !self.is_first);
         if !has_failure {
-            observed.result.outcome = RunOutcome::Passed;
+            observed.result.outcome = SimOutcome::Passed;
         }
         Ok(observed.result)
     }
@@ -227,7 +227,7 @@ impl Shrinker<'_> {
     fn cut_tail(&mut self) {
         let result = self.reducer.run();
         let failed = match &result.outcome {
-            RunOutcome::Broken(_) | RunOutcome::Panicked(_) => result.lasted.saturating_sub(result.began),
+            SimOutcome::Broken(_) | SimOutcome::Panicked(_) => result.lasted.saturating_sub(result.began),
             _ => {
                 let case = self.case();
                 let asked = case.ops.iter().filter(|op| !op.is_final_read).map(|op| op.time).max();
@@ -375,13 +375,13 @@ impl Shrinker<'_> {
 
     /// Tries to reset the settings to plain values, first all together and then one by one.
     fn simplify_settings(&mut self) {
-        let plain = Settings::plain();
-        let simpler: [fn(&mut Settings, &Settings); 18] = [
+        let plain = SimSettings::plain();
+        let simpler: [fn(&mut SimSettings, &SimSettings); 18] = [
             |settings, plain| settings.clone_from(plain),
             |settings, plain| {
-                let Settings { snapshots, lease, operator_interval, operator_requests, .. } = *settings;
+                let SimSettings { snapshots, lease, operator_interval, operator_requests, .. } = *settings;
                 *settings =
-                    Settings { snapshots, lease, operator_interval, operator_requests, ..plain.clone() };
+                    SimSettings { snapshots, lease, operator_interval, operator_requests, ..plain.clone() };
             },
             |settings, plain| settings.link_delay = plain.link_delay,
             |settings, _| settings.link_delay.ordered = true,

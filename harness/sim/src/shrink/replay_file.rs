@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use workload::Workload;
 use workload::registry::{self, Definition, Entry, Visitor};
 
-use crate::checks::failure::Failure;
+use crate::checks::failure::FailedCheck;
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
-use crate::run::settings::Settings;
+use crate::run::settings::SimSettings;
 use crate::run::variant::Variant;
 use crate::run::{CheckedRun, ObservedRun, RunConfig, RunResult};
 use crate::shrink::recorded_ops::ReplayOp;
@@ -43,7 +43,7 @@ pub struct ReplayFile {
     #[serde(with = "crate::durations::nanoseconds")]
     pub time_limit: u64,
     /// The settings of the simulated network, disks and nodes.
-    pub settings: Settings,
+    pub settings: SimSettings,
     /// The names of the bugs that are switched on.
     pub bugs: Vec<String>,
     /// The fault schedule in TOML, with one string per line.
@@ -276,7 +276,7 @@ impl Visitor for Reader {
 const MAX_TIME_LIMIT: u64 = 86_400_000_000_000;
 
 /// Checks settings that may have been edited by hand.
-fn check_settings(settings: &Settings) -> Result<(), &'static str> {
+fn check_settings(settings: &SimSettings) -> Result<(), &'static str> {
     let (millisecond, minute) = (Duration::from_millis(1), Duration::from_mins(1));
     if [settings.link_delay.least, settings.link_delay.spread, settings.turn, settings.sync]
         .into_iter()
@@ -360,7 +360,7 @@ impl Plan {
     pub fn shrink_failure(
         &self,
         seed: u64,
-        failure: Option<&Failure>,
+        failure: Option<&FailedCheck>,
         progress: &mut dyn FnMut(usize, usize, u64),
         stop: &AtomicBool,
     ) -> Result<Shrunk, NotShrunk> {
@@ -413,7 +413,7 @@ mod tests {
             nodes: 3,
             concurrency: 2,
             time_limit: 1_000_000_000,
-            settings: Settings::plain(),
+            settings: SimSettings::plain(),
             bugs: Vec::new(),
             schedule: Vec::new(),
             ops: Vec::new(),

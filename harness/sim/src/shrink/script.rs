@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use raft::Bug;
 use raft::script::{Disks, Shape, Wrong};
 
-use crate::checks::outcome::{Breach, RunOutcome};
+use crate::checks::outcome::{Breach, SimOutcome};
 use crate::panics;
 use crate::run::{RunConfig, RunResult};
 
@@ -30,7 +30,7 @@ pub enum NoScript {
 
 /// Exports a failed run as a Raft script. The run must have recorded the inputs to its Raft cores.
 pub(crate) fn export(config: &RunConfig, result: &RunResult, stop: &AtomicBool) -> Result<String, NoScript> {
-    let RunOutcome::Broken(Breach::Invariant(violation)) = &result.outcome else {
+    let SimOutcome::Broken(Breach::Invariant(violation)) = &result.outcome else {
         return Err(NoScript::NotInCore);
     };
     let shape = Shape {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::url::error::Problem;
 use crate::url::scheme::Scheme;
-use crate::url::settings::{Key, Settings};
+use crate::url::settings::{ConnectionSettings, Key};
 
 /// The maximum cluster size. Each host is one node.
 const MAX_HOSTS: usize = 15;
@@ -26,7 +26,7 @@ pub struct Host {
 impl Host {
     /// Pairs host names with ports. As in libpq, a single port applies to all hosts, and an empty port means
     /// the default.
-    pub(crate) fn list(settings: &Settings, scheme: &Scheme) -> Result<Vec<Host>, Problem> {
+    pub(crate) fn list(settings: &ConnectionSettings, scheme: &Scheme) -> Result<Vec<Host>, Problem> {
         let names = settings.list(Key::Host);
         let ports = settings.list(Key::Port);
         if names.len() > MAX_HOSTS {

@@ -11,7 +11,7 @@ use crate::url::error::{Problem, UrlError};
 use crate::url::host::Host;
 use crate::url::login::{Account, GivenLogin, Password, Startup};
 use crate::url::scheme::Scheme;
-use crate::url::settings::{Key, Settings};
+use crate::url::settings::{ConnectionSettings, Key};
 use crate::url::written::WrittenUrl;
 
 /// The characters to percent-encode in a URL component.
@@ -63,7 +63,7 @@ impl WrittenUrl {
     pub fn resolve(&self, given: &GivenLogin, environment: &Environment) -> Result<Resolved, UrlError> {
         let scheme = self.scheme;
         let mut settings = self.settings.clone();
-        settings.add_missing(Settings::of_login(given));
+        settings.add_missing(ConnectionSettings::of_login(given));
         (scheme.client.complete)(&mut settings, environment)?;
 
         // Resolve the hosts first, because they determine whether TLS is on by default. The client's TLS
@@ -124,7 +124,7 @@ impl WrittenUrl {
     }
 }
 
-fn has_tls(scheme: &Scheme, settings: &Settings, hosts: &[Host]) -> Result<bool, Problem> {
+fn has_tls(scheme: &Scheme, settings: &ConnectionSettings, hosts: &[Host]) -> Result<bool, Problem> {
     let requested = settings.requests_tls();
     if scheme.has_tls.zip(requested).is_some_and(|(of_scheme, requested)| of_scheme != requested) {
         return Err(Problem::ModeContradictsScheme);
@@ -141,7 +141,7 @@ fn has_tls(scheme: &Scheme, settings: &Settings, hosts: &[Host]) -> Result<bool,
 }
 
 impl TlsSettings {
-    fn of(settings: &Settings, scheme: &Scheme) -> Result<TlsSettings, Problem> {
+    fn of(settings: &ConnectionSettings, scheme: &Scheme) -> Result<TlsSettings, Problem> {
         // Make the paths absolute, because they are recorded for `harness heal`, which may run in another
         // directory.
         let path = |key| settings.file(key).and_then(|path| std::path::absolute(path).ok());

@@ -92,26 +92,26 @@ pub(crate) fn is_same_word(one: &str, other: &str) -> bool {
 
 /// Connection settings from a URL, the environment or option files, or merged from several of these sources.
 #[derive(Clone, Default)]
-pub(crate) struct Settings {
+pub(crate) struct ConnectionSettings {
     values: BTreeMap<Key, String>,
     pub(crate) password: Option<Password>,
     /// True if the password was explicitly cleared, so that lower-priority sources can't supply one.
     has_empty_password: bool,
 }
 
-impl Settings {
-    pub(crate) fn of_login(given: &GivenLogin) -> Settings {
+impl ConnectionSettings {
+    pub(crate) fn of_login(given: &GivenLogin) -> ConnectionSettings {
         let parts = [(Key::User, given.user.clone()), (Key::Database, given.database.clone())];
         let values = parts.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
-        Settings { values, password: given.password.clone(), has_empty_password: false }
+        ConnectionSettings { values, password: given.password.clone(), has_empty_password: false }
     }
 
     /// Reads settings from the environment variables of these parameters.
     pub(crate) fn of_variables(
         parameters: &[Parameter],
         environment: &Environment,
-    ) -> Result<Settings, Problem> {
-        let mut settings = Settings::default();
+    ) -> Result<ConnectionSettings, Problem> {
+        let mut settings = ConnectionSettings::default();
         for Parameter { variable, meaning, .. } in parameters {
             if let Some(name) = variable
                 && let Some(value) = environment.variable(name)?
@@ -175,7 +175,7 @@ impl Settings {
     }
 
     /// Fills in the unset settings from `other`, a source with lower priority.
-    pub(crate) fn add_missing(&mut self, other: Settings) {
+    pub(crate) fn add_missing(&mut self, other: ConnectionSettings) {
         for (key, value) in other.values {
             self.values.entry(key).or_insert(value);
         }
@@ -223,8 +223,8 @@ impl Settings {
         Ok(())
     }
 
-    /// Like [`Settings::apply`], but for a value from an environment variable or a file. Ignores the optional
-    /// TLS modes, such as `prefer`, instead of rejecting them.
+    /// Like [`ConnectionSettings::apply`], but for a value from an environment variable or a file. Ignores
+    /// the optional TLS modes, such as `prefer`, instead of rejecting them.
     pub(crate) fn apply_default(&mut self, meaning: Meaning, value: &str) -> Result<(), BadValue> {
         let is_open = ["allow", "prefer", "preferred"].iter().any(|mode| is_same_word(mode, value));
         if is_open && matches!(meaning, Meaning::Chooses(Key::Mode, _)) {

@@ -12,14 +12,14 @@ use crate::url::error::{Problem, UrlError};
 use crate::url::host::{is_name, parse_port};
 use crate::url::login::Password;
 use crate::url::scheme::Scheme;
-use crate::url::settings::{Key, Meaning, Settings};
+use crate::url::settings::{ConnectionSettings, Key, Meaning};
 
 const EMPTY_PASSWORD: &str = "password=";
 
 /// A parsed URL that hasn't been resolved yet.
 pub struct WrittenUrl {
     pub(crate) scheme: &'static Scheme,
-    pub(crate) settings: Settings,
+    pub(crate) settings: ConnectionSettings,
     /// The URL without its password.
     public: String,
 }
@@ -56,7 +56,8 @@ impl WrittenUrl {
     pub fn parse(text: &str) -> Result<WrittenUrl, UrlError> {
         let (name, rest) = text.trim().split_once("://").ok_or(Problem::NotAUrl)?;
         let scheme = Scheme::named(name)?;
-        let mut url = WrittenUrl { scheme, settings: Settings::default(), public: format!("{name}://") };
+        let mut url =
+            WrittenUrl { scheme, settings: ConnectionSettings::default(), public: format!("{name}://") };
         let Parts { login, place, query } = Parts::of(rest, scheme)?;
         url.read_login(login)?;
         if Scheme::has_socket_as_path(name) {

@@ -25,10 +25,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use nix::libc;
 use rand::Rng;
 
-use crate::disk::Settings;
+use crate::disk::DiskSettings;
 use crate::image_io::permissions;
 use crate::model::content::{PAGE, index, pieces};
-use crate::model::{FileSystem, Image, Inode, Kind, Name, Op, Outcome, Pattern, WHOLE_FILE};
+use crate::model::{CrashOutcome, FileSystem, Image, Inode, Kind, Name, Op, Pattern, WHOLE_FILE};
 use crate::startup::Startup;
 
 /// The interval at which old unsynced data is made durable and deleted files are freed.
@@ -46,7 +46,7 @@ type RealName<'a> = (u64, &'a OsStr);
 /// and ignore the files that are not in the directory.
 pub struct Mirror {
     top: PathBuf,
-    settings: Settings,
+    settings: DiskSettings,
     model: FileSystem,
     files: BTreeMap<u64, RealFile>,
     startup: Startup,
@@ -89,7 +89,7 @@ impl RealFile {
 impl Mirror {
     /// Starts tracking the directory `top`. Its existing files count as durable. `now` is the time since the
     /// Unix epoch.
-    pub fn open(top: &Path, settings: Settings, now: Duration) -> io::Result<Mirror> {
+    pub fn open(top: &Path, settings: DiskSettings, now: Duration) -> io::Result<Mirror> {
         let image = Image::load(top, settings.capacity)?;
         let mut files = BTreeMap::new();
         let entries = image.entries.iter().map(|entry| (top.join(&entry.path), entry.inode));
@@ -287,7 +287,7 @@ impl Mirror {
 
     /// Simulates a power failure by rewriting the directory without the data that `pattern` loses. The
     /// programs that use the directory must have exited.
-    pub fn cut_power(&mut self, pattern: Pattern, rng: &mut impl Rng) -> io::Result<Outcome> {
+    pub fn cut_power(&mut self, pattern: Pattern, rng: &mut impl Rng) -> io::Result<CrashOutcome> {
         self.collect_all_stores()?;
         self.verify(&self.top, Inode::ROOT)?;
         let crash = self.model.crash();

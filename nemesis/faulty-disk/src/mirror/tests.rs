@@ -14,7 +14,8 @@ impl Program {
     fn start() -> Program {
         let scratch = tempfile::tempdir().unwrap();
         fs::create_dir(scratch.path().join("data")).unwrap();
-        let mirror = Mirror::open(&scratch.path().join("data"), Settings::default(), Duration::ZERO).unwrap();
+        let mirror =
+            Mirror::open(&scratch.path().join("data"), DiskSettings::default(), Duration::ZERO).unwrap();
         Program { scratch, mirror }
     }
 
@@ -38,7 +39,7 @@ impl Program {
         File::options().write(true).open(self.path(name)).unwrap().write_all_at(text.as_bytes(), 0).unwrap();
     }
 
-    fn cut_power(&mut self) -> io::Result<Outcome> {
+    fn cut_power(&mut self) -> io::Result<CrashOutcome> {
         self.mirror.cut_power(Pattern::Everything, &mut ChaCha8Rng::seed_from_u64(0))
     }
 

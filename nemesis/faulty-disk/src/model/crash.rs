@@ -53,7 +53,7 @@ pub enum Pattern {
 
 /// The state after a power failure, and what was lost.
 #[derive(Clone, Debug)]
-pub struct Outcome {
+pub struct CrashOutcome {
     /// The files that survived.
     pub image: Image,
     /// The sequence numbers of the ops that were lost, wholly or in part.
@@ -153,7 +153,7 @@ impl<'a> Crash<'a> {
 
     /// Returns the state after the power failure. `picks[i]` is the number of unsynced versions that survive
     /// for choice `i`.
-    pub fn outcome(&self, picks: &[usize]) -> Outcome {
+    pub fn outcome(&self, picks: &[usize]) -> CrashOutcome {
         assert_eq!(picks.len(), self.choices.len(), "each choice has a pick");
         let before = self.before;
         let kept = self.choices.iter().zip(picks).filter(|(_, pick)| **pick > 0);
@@ -210,7 +210,7 @@ impl<'a> Crash<'a> {
             entry.mode = modes.get(&entry.inode).copied().unwrap_or(entry.mode);
         }
         let torn_ops = &lost_ops & &arrived;
-        Outcome { image, lost_ops, torn_ops, lost_names, lost_data: lost_data.into_values().collect() }
+        CrashOutcome { image, lost_ops, torn_ops, lost_names, lost_data: lost_data.into_values().collect() }
     }
 }
 

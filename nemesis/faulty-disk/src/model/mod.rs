@@ -30,7 +30,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use self::content::Content;
-pub use self::crash::{Crash, LostData, Outcome, Pattern};
+pub use self::crash::{Crash, CrashOutcome, LostData, Pattern};
 use self::file::File;
 use self::image::Entry;
 pub use self::image::Image;

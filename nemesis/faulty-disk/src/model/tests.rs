@@ -54,7 +54,7 @@ impl Scenario {
         self.apply(&Op::Write(file, offset, data.into()));
     }
 
-    fn outcomes(&self) -> Vec<Outcome> {
+    fn outcomes(&self) -> Vec<CrashOutcome> {
         let crash = self.files.crash();
         let mut all = vec![Vec::new()];
         for greatest in crash.greatest_picks() {
@@ -74,7 +74,7 @@ impl Scenario {
             bytes.dedup();
             format!("{}={}", path.display(), String::from_utf8_lossy(&bytes).replace('\0', "0"))
         };
-        let state = |Outcome { image, .. }| {
+        let state = |CrashOutcome { image, .. }| {
             image.paths().map(|path| show(&image, path)).collect::<Vec<_>>().join(" ")
         };
         self.outcomes().into_iter().map(state).collect::<BTreeSet<_>>().into_iter().collect()
@@ -388,8 +388,9 @@ fn journal_keeps_permissions_in_order() {
     disk.apply(&Op::Rename(at_top("a"), at_top("b")));
     disk.apply(&Op::SetMode(file, 0o600));
     disk.apply(&Op::SetMode(file, 0o400));
-    let show =
-        |left: &Outcome| format!("{} {:o}", left.image.entries[0].path.display(), left.image.entries[0].mode);
+    let show = |left: &CrashOutcome| {
+        format!("{} {:o}", left.image.entries[0].path.display(), left.image.entries[0].mode)
+    };
     assert_eq!(disk.outcomes().iter().map(show).collect::<Vec<_>>(), ["a 700", "b 700", "b 600", "b 400"]);
 }
 
@@ -500,7 +501,7 @@ fn outcome_says_what_was_lost() {
     let log = disk.existing("log", b"abc");
     disk.write(log, 3, b"def");
     disk.apply(&Op::Rename(at_top("log"), at_top("old")));
-    let Outcome { lost_ops, lost_names, lost_data, .. } = disk.outcomes().swap_remove(0);
+    let CrashOutcome { lost_ops, lost_names, lost_data, .. } = disk.outcomes().swap_remove(0);
     assert_eq!(lost_ops, [4, 5].into());
     assert_eq!(lost_names, ["rename log to old"]);
     assert_eq!((lost_data[0].to_string(), lost_data[0].bytes()), ("bytes 3 to 5 of `old`".to_owned(), 3));

@@ -39,7 +39,7 @@ use crate::server::Server;
 
 pub(crate) use permissions::denied_request;
 pub(crate) use script::Busy;
-pub(crate) use settings::{NOTIFICATIONS, Settings};
+pub(crate) use settings::{NOTIFICATIONS, RuntimeSettings};
 pub(crate) use slowlog::Slowlog;
 pub(crate) use transaction::Transaction;
 

@@ -30,7 +30,7 @@ const ENCODING_HINTS: [(&[&str], i64); 5] = [
 /// The settings that `CONFIG SET` can change at runtime, except for the memory limit and its eviction policy.
 /// The two script timeouts are in milliseconds, and 0 disables them.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Settings {
+pub(crate) struct RuntimeSettings {
     pub(super) busy_reply_threshold: i64,
     pub(super) script_time_limit: i64,
     /// The slow log threshold in microseconds, or -1 to disable the log.
@@ -47,9 +47,9 @@ pub(crate) struct Settings {
     encoding_hints: [i64; ENCODING_HINTS.len()],
 }
 
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
+impl Default for RuntimeSettings {
+    fn default() -> RuntimeSettings {
+        RuntimeSettings {
             busy_reply_threshold: 5000,
             script_time_limit: 10_000,
             slower_than: 10_000,
@@ -66,7 +66,7 @@ impl Default for Settings {
     }
 }
 
-impl Settings {
+impl RuntimeSettings {
     /// Returns each numeric setting, except for the encoding hints, with its names and its minimum.
     fn all(&mut self) -> [(&'static [&'static str], i64, &mut i64); 9] {
         [
@@ -85,7 +85,7 @@ impl Settings {
     /// Whether there is a setting of this name.
     pub(crate) fn has(name: &str) -> bool {
         matches!(name, NOTIFICATIONS | PROTECTED_MODE)
-            || Settings::default().all().iter().any(|(names, ..)| names.contains(&name))
+            || RuntimeSettings::default().all().iter().any(|(names, ..)| names.contains(&name))
     }
 
     /// Changes the setting of this name.
@@ -196,7 +196,7 @@ impl Turn<'_> {
                     node::size(&value).map_err(|why| failed(&why))?.try_into().unwrap_or(usize::MAX);
             } else if name == "maxmemory-policy" {
                 limit.policy = value.parse().map_err(|why| failed(&why))?;
-            } else if Settings::has(&name) {
+            } else if RuntimeSettings::has(&name) {
                 settings.set(&name, &value).map_err(|why| failed(&why))?;
             } else if let Some(hint) = ENCODING_HINTS.iter().position(|(names, _)| names.contains(&&*name)) {
                 settings.encoding_hints[hint] =

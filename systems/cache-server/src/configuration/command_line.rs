@@ -8,7 +8,7 @@ use node::settings::{flag_named, name_in};
 
 use super::Directive;
 use super::syntax::Syntax;
-use crate::commands::Settings;
+use crate::commands::RuntimeSettings;
 
 pub(super) struct CommandLine {
     /// The program name and this server's own flags.
@@ -40,7 +40,7 @@ pub(super) fn split(command: &Command, arguments: Vec<OsString>) -> CommandLine 
         // Treat `--bind` and `--aclfile` as directives too, because they accept more values than our flags.
         let is_only_in_redis = Syntax::from_name(&name).is_some() && flag_named(command, &name).is_none();
         let is_directive =
-            is_only_in_redis || matches!(&name[..], "bind" | "aclfile") || Settings::has(&name);
+            is_only_in_redis || matches!(&name[..], "bind" | "aclfile") || RuntimeSettings::has(&name);
         if is_directive {
             let words = std::iter::from_fn(|| rest.next_if(|next| name_in(next).is_none()));
             let words: Vec<String> =

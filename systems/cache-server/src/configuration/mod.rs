@@ -30,17 +30,17 @@ pub(crate) use self::error::ConfigError;
 use self::error::{Location, Problem};
 use self::syntax::Syntax;
 pub(crate) use self::syntax::parse_boolean;
-use self::unsupported::{Mode, Outcome};
+use self::unsupported::{DirectiveOutcome, Mode};
 use crate::acl::{DEFAULT_USER, Password, Users};
 use crate::args::PASSWORD;
-use crate::commands::Settings;
+use crate::commands::RuntimeSettings;
 
 /// The result of combining the command line and the files.
 #[derive(Debug, Default)]
 pub(crate) struct Configuration {
     /// A command line with only this server's flags.
     pub(crate) arguments: Vec<OsString>,
-    pub(crate) settings: Settings,
+    pub(crate) settings: RuntimeSettings,
     /// The ACL users that the `user` directives define.
     pub(crate) users: Users,
     pub(crate) warnings: Vec<String>,
@@ -134,7 +134,7 @@ pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Con
     let mut ignored = Vec::new();
     for (name, directive) in &directives {
         let outcome = configuration.apply(command, directive, mode);
-        if outcome.map_err(|problem| directive.error(problem))? == Outcome::Ignored {
+        if outcome.map_err(|problem| directive.error(problem))? == DirectiveOutcome::Ignored {
             ignored.push(&name[..]);
         }
     }
@@ -217,7 +217,12 @@ impl Configuration {
     }
 
     /// Applies a directive, or checks that it is safe not to.
-    fn apply(&mut self, command: &Command, directive: &Directive, mode: Mode) -> Result<Outcome, Problem> {
+    fn apply(
+        &mut self,
+        command: &Command,
+        directive: &Directive,
+        mode: Mode,
+    ) -> Result<DirectiveOutcome, Problem> {
         let name = &directive.name[..];
         let value = directive.value();
         match (name, &value[..]) {
@@ -231,16 +236,18 @@ impl Configuration {
                 self.arguments.extend(addresses.iter().map(|address| format!("--bind={address}").into()));
             }
             _ if name.starts_with("cluster-announce-") && mode == Mode::Standalone => {
-                return Ok(Outcome::Ignored);
+                return Ok(DirectiveOutcome::Ignored);
             }
-            _ if Settings::has(name) => self.settings.set(name, &value).map_err(Problem::InvalidValue)?,
+            _ if RuntimeSettings::has(name) => {
+                self.settings.set(name, &value).map_err(Problem::InvalidValue)?;
+            }
             _ if self.has_flag(command, name) => {}
             _ if flag_named(command, name).is_some() => {
                 self.arguments.push(format!("--{name}={value}").into());
             }
             _ => return unsupported::check(name, &value.to_ascii_lowercase(), mode),
         }
-        Ok(Outcome::Satisfied)
+        Ok(DirectiveOutcome::Satisfied)
     }
 }
 
@@ -261,7 +268,7 @@ fn check(command: &Command, directive: &mut Directive) -> Result<(), ConfigError
         _ => flag_named(command, name),
     };
     if Syntax::from_name(name).is_none() {
-        if flag.is_none() && !Settings::has(name) {
+        if flag.is_none() && !RuntimeSettings::has(name) {
             return Err(directive.error(syntax::suggest(name).map_or(Problem::Unknown, Problem::Misspelled)));
         }
         Syntax::SingleValue.check(&directive.arguments).map_err(|problem| directive.error(problem))?;
@@ -280,7 +287,9 @@ fn check(command: &Command, directive: &mut Directive) -> Result<(), ConfigError
         // Skip validation, because our flags reject values that mean "not set" in Redis, such as port 0.
         _ if name.starts_with("cluster-") => Ok(()),
         "aclfile" => Ok(()),
-        _ if Settings::has(name) => Settings::default().set(name, &value).map_err(Problem::InvalidValue),
+        _ if RuntimeSettings::has(name) => {
+            RuntimeSettings::default().set(name, &value).map_err(Problem::InvalidValue)
+        }
         _ if flag.is_some() => check_flag_value(command, name, &value),
         _ => Ok(()),
     };

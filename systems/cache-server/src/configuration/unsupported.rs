@@ -17,7 +17,7 @@ pub(super) enum Mode {
 
 /// The result for a directive that isn't an error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Outcome {
+pub(super) enum DirectiveOutcome {
     /// The server behaves as the directive says.
     Satisfied,
     /// The directive has no effect, and that is harmless.
@@ -145,7 +145,7 @@ const CLUSTER_RULES: &[Rule] = &[
 const FAILOVER: &str = "any replica can take over from its primary; remove the setting";
 
 /// Checks a directive that this server doesn't apply. `value` must be in lowercase.
-pub(super) fn check(name: &str, value: &str, mode: Mode) -> Result<Outcome, Problem> {
+pub(super) fn check(name: &str, value: &str, mode: Mode) -> Result<DirectiveOutcome, Problem> {
     let is_sharded = mode == Mode::Sharded;
     let cluster_rules = if mode == Mode::Standalone { &[] } else { CLUSTER_RULES };
     let rule =
@@ -154,9 +154,9 @@ pub(super) fn check(name: &str, value: &str, mode: Mode) -> Result<Outcome, Prob
         return require(rule.values.contains(&value), rule.error);
     }
     match (name, value) {
-        ("daemonize", "no") | ("supervised", "no" | "systemd" | "auto") => Ok(Outcome::Satisfied),
+        ("daemonize", "no") | ("supervised", "no" | "systemd" | "auto") => Ok(DirectiveOutcome::Satisfied),
         // Redis Cluster also has only one database, whatever this directive says.
-        ("databases", "16") if is_sharded => Ok(Outcome::Ignored),
+        ("databases", "16") if is_sharded => Ok(DirectiveOutcome::Ignored),
         ("databases", _) => require(
             value == if is_sharded { "1" } else { "16" },
             "this server has 16 databases, or one in a sharded cluster; remove the setting",
@@ -180,12 +180,12 @@ pub(super) fn check(name: &str, value: &str, mode: Mode) -> Result<Outcome, Prob
         ("shutdown-on-sigint" | "shutdown-on-sigterm", _) if value.split(' ').any(|word| word == "save") => {
             Err(Problem::Unsupported("this server never writes data to disk; remove the setting"))
         }
-        _ => Ok(Outcome::Ignored),
+        _ => Ok(DirectiveOutcome::Ignored),
     }
 }
 
-fn require(is_satisfied: bool, error: &'static str) -> Result<Outcome, Problem> {
-    if is_satisfied { Ok(Outcome::Satisfied) } else { Err(Problem::Unsupported(error)) }
+fn require(is_satisfied: bool, error: &'static str) -> Result<DirectiveOutcome, Problem> {
+    if is_satisfied { Ok(DirectiveOutcome::Satisfied) } else { Err(Problem::Unsupported(error)) }
 }
 
 /// Checks a `client-output-buffer-limit` directive, and returns its hard limit for subscribers, if it has

@@ -14,7 +14,7 @@ use raft::Bugs;
 
 use super::*;
 use crate::map::{Incarnation, Map, Shard};
-use crate::replication::{Frame, MessageError, Outcome, Progress, Wait};
+use crate::replication::{CommandOutcome, Frame, MessageError, Progress, Wait};
 use crate::slots::{SLOTS, slot};
 use crate::{Command, Millis};
 
@@ -231,7 +231,7 @@ impl Process {
             let key = keys[shard].clone();
             let command = if only_reads { Command::Get(key) } else { Command::IncrBy(key, 1) };
             let mut reply = Vec::new();
-            if let Outcome::Replied(Some(wait)) = self.node.execute(command, Millis(now), &mut reply) {
+            if let CommandOutcome::Replied(Some(wait)) = self.node.execute(command, Millis(now), &mut reply) {
                 self.asked.insert(shard, (now, wait));
             }
         }

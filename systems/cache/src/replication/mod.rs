@@ -67,7 +67,7 @@ use raft::{Bugs, Index, NodeId};
 
 pub use early::AwaitedBatches;
 pub use message::{Action, Frame, Hello, Parcel, Update};
-pub use primary::{Outcome, Progress, Wait};
+pub use primary::{CommandOutcome, Progress, Wait};
 pub use replica::MessageError;
 pub use router::AdmissionError;
 pub use window::transfer_allowance;

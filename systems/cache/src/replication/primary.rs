@@ -18,7 +18,7 @@ use crate::store;
 
 /// The outcome of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum CommandOutcome {
     /// The reply has been written to the buffer. If there is a [`Wait`], the reply must be held back until
     /// its condition holds.
     Replied(Option<Wait>),

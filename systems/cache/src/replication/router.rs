@@ -4,7 +4,7 @@
 //! All changes to a shard in one pass form one record. Commands with no flush between them, such as those in
 //! a transaction or script, are therefore replicated atomically.
 
-use super::{Joining, Node, Outcome, Wait};
+use super::{CommandOutcome, Joining, Node, Wait};
 use crate::bug::Bug;
 use crate::command::table::{self, Combine, Spec};
 use crate::command::{Command, options};
@@ -108,14 +108,14 @@ impl Node {
     }
 
     /// Executes a parsed command like [`call`](Node::call), but writes an error as the reply.
-    pub fn execute(&mut self, command: Command, now: Millis, out: &mut impl Sink) -> Outcome {
+    pub fn execute(&mut self, command: Command, now: Millis, out: &mut impl Sink) -> CommandOutcome {
         match command.as_call(now, out, |spec, words, context| self.call(spec, words, context)) {
-            None => Outcome::Replied(None),
-            Some(Ok(wait)) => Outcome::Replied(wait),
-            Some(Err(AdmissionError::Later)) => Outcome::Later(command),
+            None => CommandOutcome::Replied(None),
+            Some(Ok(wait)) => CommandOutcome::Replied(wait),
+            Some(Err(AdmissionError::Later)) => CommandOutcome::Later(command),
             Some(Err(AdmissionError::Error(text))) => {
                 reply::error(out.bytes(), &text);
-                Outcome::Replied(None)
+                CommandOutcome::Replied(None)
             }
         }
     }

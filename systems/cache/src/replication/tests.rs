@@ -85,7 +85,7 @@ impl TestCluster {
         let command = Command::parse(&words, self.time).unwrap();
         let mut reply = Vec::new();
         let outcome = self.nodes.get_mut(&node).unwrap().execute(command, self.time, &mut reply);
-        let Outcome::Replied(wait) = outcome else { panic!("the shard is not handed over") };
+        let CommandOutcome::Replied(wait) = outcome else { panic!("the shard is not handed over") };
         self.flush(node);
         (String::from_utf8(reply).unwrap(), wait)
     }
@@ -163,11 +163,13 @@ fn abandoned_changes_do_not_reach_a_successor_with_an_old_map() {
     cluster.change(2, 2, &[2, 3], None);
 
     let primary = cluster.nodes.get_mut(&1).unwrap();
-    let Outcome::Replied(Some(wait)) = primary.execute(set(), Millis(0), &mut Vec::new()) else { panic!() };
+    let CommandOutcome::Replied(Some(wait)) = primary.execute(set(), Millis(0), &mut Vec::new()) else {
+        panic!()
+    };
     assert!(!primary.abandon(0, &before));
     assert!(primary.abandon(0, &cluster.map));
     assert_eq!(primary.release(&wait, Duration::ZERO), Progress::Waiting);
-    assert_eq!(primary.execute(set(), Millis(0), &mut Vec::new()), Outcome::Later(set()));
+    assert_eq!(primary.execute(set(), Millis(0), &mut Vec::new()), CommandOutcome::Later(set()));
 
     cluster.flush(1);
     cluster.deliver(1, 2);

@@ -24,7 +24,7 @@ pub(crate) use scavenge::Scavenge;
 pub(crate) use service::Service;
 pub(crate) use take::Backup;
 
-use crate::client::Failure;
+use crate::client::SubcommandError;
 use crate::files::Shelf;
 
 /// Checks that the store's event file `number` exists in the given directory and is intact.
@@ -33,12 +33,12 @@ fn check_file(store: &Store, directory: &Path, number: u64) -> Result<(), Fault>
 }
 
 /// Reads the event at `position`, using the event files in the given directory.
-fn event_at(store: &Store, directory: &Path, position: u64) -> Result<Option<Event>, Failure> {
+fn event_at(store: &Store, directory: &Path, position: u64) -> Result<Option<Event>, SubcommandError> {
     let event = store.view().stored_event(Shelf::new(directory).archive(), position);
-    event.map_err(|why| Failure::of_fault(directory, &Fault::unread(position, &why)))
+    event.map_err(|why| SubcommandError::of_fault(directory, &Fault::unread(position, &why)))
 }
 
-/// Returns a `map_err` callback that converts an error to a `Failure`, prefixed with `path`.
-fn at<E: std::fmt::Display>(path: &Path) -> impl Fn(E) -> Failure {
-    move |why| Failure::from(format!("{}: {why}", path.display()))
+/// Returns a `map_err` callback that converts an error to a `SubcommandError`, prefixed with `path`.
+fn at<E: std::fmt::Display>(path: &Path) -> impl Fn(E) -> SubcommandError {
+    move |why| SubcommandError::from(format!("{}: {why}", path.display()))
 }

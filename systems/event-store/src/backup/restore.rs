@@ -22,7 +22,7 @@ use wal::attachment::file_name;
 use wal::{DirectoryDisk, Identity};
 
 use super::{at, check_file, event_at, state};
-use crate::client::Failure;
+use crate::client::SubcommandError;
 use crate::verify::salvage;
 
 #[derive(Args, Clone, Debug)]
@@ -55,11 +55,11 @@ pub(crate) struct Restore {
 }
 
 impl Restore {
-    pub(crate) fn run(self) -> Result<String, Failure> {
-        let (members, mut identity) = self.place().map_err(Failure::usage)?;
+    pub(crate) fn run(self) -> Result<String, SubcommandError> {
+        let (members, mut identity) = self.place().map_err(SubcommandError::usage)?;
         let target = self.data_dir.clone().unwrap_or_else(|| format!("{}.events", self.name).into());
         if fs::read_dir(&target).map_or(target.exists(), |mut entries| entries.next().is_some()) {
-            return Err(Failure::usage(format!(
+            return Err(SubcommandError::usage(format!(
                 "--data-dir {}: this directory is not empty\n  hint: choose a new or empty directory",
                 target.display()
             )));
@@ -73,7 +73,7 @@ impl Restore {
         for number in 1..=store.files() as u64 {
             self.copy_file(number, draft.path())?;
             check_file(&store, draft.path(), number)
-                .map_err(|fault| Failure::of_fault(&self.from, &fault))?;
+                .map_err(|fault| SubcommandError::of_fault(&self.from, &fault))?;
         }
 
         // Carry over the last event's timestamp, so that timestamps never decrease even if the new cluster's
@@ -99,7 +99,7 @@ impl Restore {
     ///
     /// A scavenged backup gets a gap too. Nothing in a backup shows whether a cluster accepted appends after
     /// it was taken.
-    fn bump(&self, store: &mut Store, stamp: Wall) -> Result<String, Failure> {
+    fn bump(&self, store: &mut Store, stamp: Wall) -> Result<String, SubcommandError> {
         let count = self.bump_position;
         if count == 0 {
             let warning = "warning: later positions will be reused, so a subscriber with a later checkpoint \
@@ -107,7 +107,8 @@ impl Restore {
             return Ok(warning.to_owned());
         }
         let skipped = store.skip_positions(count, stamp);
-        let position = skipped.map_err(|why| Failure::usage(format!("--bump-position {count}: {why}")))?;
+        let position =
+            skipped.map_err(|why| SubcommandError::usage(format!("--bump-position {count}: {why}")))?;
         Ok(format!("new events start after position {position}"))
     }
 
@@ -120,25 +121,31 @@ impl Restore {
         Ok((members, identity))
     }
 
-    fn read(&self) -> Result<Store, Failure> {
+    fn read(&self) -> Result<Store, SubcommandError> {
         let from = &self.from;
         let state = from.join(state::FILE);
         if state.exists() {
             state::read(&state)
         } else if from.join(Identity::FILE).exists() {
-            salvage(from).map_err(|fault| Failure::of_check(&fault))
+            salvage(from).map_err(|fault| SubcommandError::of_check(&fault))
         } else if from.is_dir() {
-            Err(Failure::damaged(format!("{}: this directory has no complete backup", from.display())))
+            Err(SubcommandError::damaged(format!(
+                "{}: this directory has no complete backup",
+                from.display()
+            )))
         } else {
-            Err(Failure::usage(format!("{}: there is no such directory", from.display())))
+            Err(SubcommandError::usage(format!("{}: there is no such directory", from.display())))
         }
     }
 
-    fn copy_file(&self, number: u64, directory: &Path) -> Result<(), Failure> {
+    fn copy_file(&self, number: u64, directory: &Path) -> Result<(), SubcommandError> {
         let from = self.from.join(file_name(number));
         let to = directory.join(file_name(number));
         if !from.exists() {
-            return Err(Failure::damaged(format!("{} is missing: the backup is incomplete", from.display())));
+            return Err(SubcommandError::damaged(format!(
+                "{} is missing: the backup is incomplete",
+                from.display()
+            )));
         }
         // Avoid `fs::copy`, which would carry over the permissions of a read-only backup.
         let mut source = File::open(&from).map_err(at(&from))?;

@@ -16,7 +16,7 @@ use raft::StateMachine as _;
 use sha2::{Digest as _, Sha256};
 
 use super::at;
-use crate::client::Failure;
+use crate::client::SubcommandError;
 
 pub(super) const FILE: &str = "state";
 /// The temporary name of the `state` file while the backup is incomplete.
@@ -56,9 +56,9 @@ impl Draft {
 }
 
 /// Reads a backup's `state` file, verifies its checksum, and decodes the store.
-pub(super) fn read(path: &Path) -> Result<Store, Failure> {
+pub(super) fn read(path: &Path) -> Result<Store, SubcommandError> {
     let bytes = Bytes::from(fs::read(path).map_err(at(path))?);
-    let damaged = |why: &str| Failure::damaged(format!("{}: {why}", path.display()));
+    let damaged = |why: &str| SubcommandError::damaged(format!("{}: {why}", path.display()));
     let end = bytes.len().saturating_sub(SUM);
     if Sha256::digest(&bytes[..end])[..] != bytes[end..] {
         return Err(damaged("wrong checksum: the backup is damaged or incomplete"));

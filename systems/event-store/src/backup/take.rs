@@ -17,7 +17,7 @@ use wire::backup::{FileRequest, Piece, StateRequest};
 
 use super::{at, check_file, event_at, state};
 use crate::args::MAX_APPEND_SIZE;
-use crate::client::{Channel, Failure, Node, connect, error_message};
+use crate::client::{Channel, Node, SubcommandError, connect, error_message};
 
 /// The maximum wait for the next chunk from the node.
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -35,7 +35,7 @@ pub(crate) struct Backup {
 }
 
 impl Backup {
-    pub(crate) async fn run(self) -> Result<String, Failure> {
+    pub(crate) async fn run(self) -> Result<String, SubcommandError> {
         let channel = connect(&self.node).await?;
         let mut client = BackupClient::new(channel).max_decoding_message_size(2 * MAX_APPEND_SIZE);
         let _lock = self.lock()?;
@@ -48,15 +48,18 @@ impl Backup {
     }
 
     /// Creates the backup directory, and locks it against concurrent backups and scavenges.
-    fn lock(&self) -> Result<File, Failure> {
+    fn lock(&self) -> Result<File, SubcommandError> {
         let directory = &self.directory;
         if directory.join(Identity::FILE).exists() {
-            return Err(Failure::usage(format!("{}: this is a node's data directory", directory.display())));
+            return Err(SubcommandError::usage(format!(
+                "{}: this is a node's data directory",
+                directory.display()
+            )));
         }
         fs::create_dir_all(directory).map_err(at(directory))?;
         let lock = File::open(directory).map_err(at(directory))?;
         let in_use = |_| {
-            Failure::usage(format!(
+            SubcommandError::usage(format!(
                 "{}: another backup or a scavenge is using this directory",
                 directory.display()
             ))
@@ -65,7 +68,7 @@ impl Backup {
         Ok(lock)
     }
 
-    async fn update(&self, client: &mut BackupClient<Channel>) -> Result<String, Failure> {
+    async fn update(&self, client: &mut BackupClient<Channel>) -> Result<String, SubcommandError> {
         let directory = &self.directory;
         let path = directory.join(state::FILE);
         let draft = directory.join(state::DRAFT);
@@ -113,12 +116,12 @@ impl Backup {
         ))
     }
 
-    fn require_same_store(&self, is_same: bool) -> Result<(), Failure> {
+    fn require_same_store(&self, is_same: bool) -> Result<(), SubcommandError> {
         if is_same {
             return Ok(());
         }
         let directory = self.directory.display();
-        Err(Failure::usage(format!(
+        Err(SubcommandError::usage(format!(
             "{directory}: the backup in this directory has events that this store does not have; use another \
              directory"
         )))
@@ -129,7 +132,7 @@ impl Backup {
         client: &mut BackupClient<Channel>,
         store: &Store,
         number: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), SubcommandError> {
         let draft = self.directory.join(FILE_DRAFT);
         let path = self.directory.join(file_name(number));
         let mut file = File::create(&draft).map_err(at(&draft))?;
@@ -137,7 +140,7 @@ impl Backup {
         file.sync_all().map_err(at(&draft))?;
         fs::rename(&draft, &path).map_err(at(&path))?;
         check_file(store, &self.directory, number).map_err(|fault| {
-            Failure::damaged(format!(
+            SubcommandError::damaged(format!(
                 "the node sent a damaged file ({}); back up a different node",
                 fault.why
             ))
@@ -150,7 +153,7 @@ async fn receive(
     response: Result<Response<Streaming<Piece>>, Status>,
     path: &Path,
     mut write: impl FnMut(&[u8]) -> io::Result<()>,
-) -> Result<(), Failure> {
+) -> Result<(), SubcommandError> {
     let mut pieces = response.map_err(|status| error_message(&status))?.into_inner();
     loop {
         let next = timeout(TIMEOUT, pieces.message()).await;
@@ -162,6 +165,6 @@ async fn receive(
     }
 }
 
-fn sync(directory: &Path) -> Result<(), Failure> {
+fn sync(directory: &Path) -> Result<(), SubcommandError> {
     File::open(directory).and_then(|directory| directory.sync_all()).map_err(at(directory))
 }

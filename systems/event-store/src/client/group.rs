@@ -5,7 +5,7 @@ use events::group::GroupId;
 use history::printable;
 use serde_json::json;
 
-use super::{Channel, Failure, Node, connect, error_message};
+use super::{Channel, Node, SubcommandError, connect, error_message};
 use crate::admin;
 use crate::groups::{ChangeParked, GroupReport, GroupStatus, ListGroups, ParkedAction};
 
@@ -64,7 +64,7 @@ pub(crate) struct Parked {
 }
 
 impl Action {
-    pub(super) async fn run(self) -> Result<String, Failure> {
+    pub(super) async fn run(self) -> Result<String, SubcommandError> {
         match self {
             Action::List(list) => list.run().await,
             Action::Show(one) => one.show().await,
@@ -74,13 +74,13 @@ impl Action {
     }
 }
 
-async fn fetch(channel: &Channel, call: ListGroups) -> Result<Vec<GroupReport>, Failure> {
+async fn fetch(channel: &Channel, call: ListGroups) -> Result<Vec<GroupReport>, SubcommandError> {
     let groups = call.collect(|call| admin::send(channel.clone(), call)).await;
     Ok(groups.map_err(|status| error_message(&status))?)
 }
 
 impl List {
-    async fn run(self) -> Result<String, Failure> {
+    async fn run(self) -> Result<String, SubcommandError> {
         let channel = connect(&self.node).await?;
         let groups =
             fetch(&channel, ListGroups { stream: self.stream.clone(), ..ListGroups::default() }).await?;
@@ -109,14 +109,14 @@ impl List {
 
 impl One {
     /// Finds the consumer group that the command line names. Fails unless exactly one group matches.
-    async fn find(&self, channel: &Channel) -> Result<GroupReport, Failure> {
+    async fn find(&self, channel: &Channel) -> Result<GroupReport, SubcommandError> {
         let call = ListGroups { stream: self.stream.clone(), group: Some(self.group.clone()), after: None };
         let mut groups = fetch(channel, call).await?;
         let name = &self.group;
         if groups.len() > 1 {
             let streams: Vec<&str> = groups.iter().map(|group| &group.stream[..]).collect();
             let streams = streams.join(", ");
-            return Err(Failure::usage(format!(
+            return Err(SubcommandError::usage(format!(
                 "several streams have a group `{name}`; choose one with --stream: {streams}"
             )));
         }
@@ -126,7 +126,7 @@ impl One {
         })
     }
 
-    async fn show(self) -> Result<String, Failure> {
+    async fn show(self) -> Result<String, SubcommandError> {
         let group = self.find(&connect(&self.node).await?).await?;
         if self.json {
             return Ok(json!(group).to_string());
@@ -138,7 +138,7 @@ impl One {
 }
 
 impl Parked {
-    async fn run(self, action: ParkedAction) -> Result<String, Failure> {
+    async fn run(self, action: ParkedAction) -> Result<String, SubcommandError> {
         let channel = connect(&self.target.node).await?;
         let group = self.target.find(&channel).await?;
         let call = ChangeParked { id: GroupId::new(&group.stream, &group.group), action, limit: self.limit };

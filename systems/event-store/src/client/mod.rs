@@ -88,45 +88,49 @@ pub(crate) enum Command {
 
 /// Why a subcommand failed.
 #[derive(Debug)]
-pub(crate) struct Failure {
+pub(crate) struct SubcommandError {
     pub(crate) why: String,
     /// The exit code.
     pub(crate) code: u8,
 }
 
-impl From<String> for Failure {
-    fn from(why: String) -> Failure {
-        Failure { why, code: 1 }
+impl From<String> for SubcommandError {
+    fn from(why: String) -> SubcommandError {
+        SubcommandError { why, code: 1 }
     }
 }
 
-impl Failure {
+impl SubcommandError {
     /// Creates the failure for damaged data.
-    pub(crate) fn damaged(why: String) -> Failure {
-        Failure { why, code: 3 }
+    pub(crate) fn damaged(why: String) -> SubcommandError {
+        SubcommandError { why, code: 3 }
     }
 
     /// Creates the failure for invalid arguments.
-    pub(crate) fn usage(why: String) -> Failure {
-        Failure { why, code: crate::WRONG }
+    pub(crate) fn usage(why: String) -> SubcommandError {
+        SubcommandError { why, code: crate::WRONG }
     }
 
     /// Converts the error of an integrity check. A transient error gets exit code 1, and anything else counts
     /// as damaged data.
-    pub(crate) fn of_check(fault: &Fault) -> Failure {
-        if fault.is_passing { Failure::from(fault.why.clone()) } else { Failure::damaged(fault.to_string()) }
+    pub(crate) fn of_check(fault: &Fault) -> SubcommandError {
+        if fault.is_passing {
+            SubcommandError::from(fault.why.clone())
+        } else {
+            SubcommandError::damaged(fault.to_string())
+        }
     }
 
     /// Converts the error of an integrity check, and prefixes its message with the directory that was
     /// checked.
-    pub(crate) fn of_fault(directory: &Path, fault: &Fault) -> Failure {
-        let Failure { why, code } = Failure::of_check(fault);
-        Failure { why: format!("{}: {why}", directory.display()), code }
+    pub(crate) fn of_fault(directory: &Path, fault: &Fault) -> SubcommandError {
+        let SubcommandError { why, code } = SubcommandError::of_check(fault);
+        SubcommandError { why: format!("{}: {why}", directory.display()), code }
     }
 }
 
 /// Runs a subcommand. Returns the output to print, or an error message with an exit code.
-pub(crate) async fn run(command: Command, codes: &Codes) -> Result<String, Failure> {
+pub(crate) async fn run(command: Command, codes: &Codes) -> Result<String, SubcommandError> {
     match command {
         Command::Status(status) => status.run().await,
         Command::Append(append) => Ok(printable(&append.run().await?).into_owned()),

@@ -3,7 +3,7 @@
 use clap::Args;
 use node::{BasicLogin, ClusterStatus};
 
-use super::{Failure, Node, print_exactly};
+use super::{Node, SubcommandError, print_exactly};
 
 #[derive(Args, Clone, Debug)]
 #[command(
@@ -21,7 +21,7 @@ pub(crate) struct Status {
 impl Status {
     /// Prints the status directly instead of returning it, so that it also appears when the command fails
     /// because the cluster is unavailable.
-    pub(super) async fn run(self) -> Result<String, Failure> {
+    pub(super) async fn run(self) -> Result<String, SubcommandError> {
         let login = self.node.login().map(|login| BasicLogin::new(&login.user, &login.password.0));
         let status = ClusterStatus::query(self.node.addresses(), self.node.tls(), login.as_ref()).await;
         let status = status.map_err(|error| {

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use clap::builder::TypedValueParser;
-use node::tls::{BadTls, File, Identity, Settings, Tls};
+use node::tls::{BadTls, File, Identity, Tls, TlsPortSettings};
 use percent_encoding::percent_decode_str;
 use tonic::transport::Uri;
 
@@ -147,7 +147,7 @@ fn uri(scheme: &str, host: &str) -> Result<Uri, UrlError> {
 }
 
 fn load_tls(ca: &Path, certificate: Option<&Path>, key: Option<&Path>) -> Result<Tls, BadTls> {
-    let mut settings = Settings::default();
+    let mut settings = TlsPortSettings::default();
     settings.authorities.extend(File::of("url tlsCaFile", Some(ca)));
     settings.identity = Identity::of(("url userCertFile", certificate), ("url userKeyFile", key))?;
     Tls::load(settings)

@@ -10,7 +10,7 @@ use wire::event_store::client::users::{
     reset_password_req,
 };
 
-use super::{Channel, Failure, Node, connect, error_message, print_warnings};
+use super::{Channel, Node, SubcommandError, connect, error_message, print_warnings};
 use crate::admin;
 use crate::auth::{DisableAuth, EnableAuth, GetAuthStatus, Secret, typos};
 
@@ -83,14 +83,14 @@ pub(crate) struct NewPassword {
     new_password_file: Secret,
 }
 
-impl From<Status> for Failure {
-    fn from(status: Status) -> Failure {
+impl From<Status> for SubcommandError {
+    fn from(status: Status) -> SubcommandError {
         error_message(&status).into()
     }
 }
 
 impl Target {
-    async fn client(&self) -> Result<UsersClient<Channel>, Failure> {
+    async fn client(&self) -> Result<UsersClient<Channel>, SubcommandError> {
         Ok(UsersClient::new(connect(&self.node).await?))
     }
 
@@ -98,7 +98,7 @@ impl Target {
         NamedReq { options: Some(named_req::Options { login_name: self.name.clone() }) }
     }
 
-    async fn set_groups(&self, groups: Vec<String>) -> Result<(), Failure> {
+    async fn set_groups(&self, groups: Vec<String>) -> Result<(), SubcommandError> {
         let mut client = self.client().await?;
         // `Update` also replaces the full name, so send the current one.
         let current = details(&mut client, self.request()).await?.pop().unwrap_or_default();
@@ -112,7 +112,7 @@ impl Target {
         Ok(())
     }
 
-    async fn set_password(&self, Secret(new_password): Secret) -> Result<(), Failure> {
+    async fn set_password(&self, Secret(new_password): Secret) -> Result<(), SubcommandError> {
         let mut client = self.client().await?;
         let login_name = self.name.clone();
         match self.node.login() {
@@ -132,7 +132,7 @@ impl Target {
 }
 
 impl UserAction {
-    pub(super) async fn run(self) -> Result<String, Failure> {
+    pub(super) async fn run(self) -> Result<String, SubcommandError> {
         if let UserAction::Add { groups, .. } | UserAction::SetGroups { groups, .. } = &self {
             print_warnings(groups.iter().map(String::as_str).filter_map(typos::in_role));
         }
@@ -182,7 +182,7 @@ async fn details(client: &mut UsersClient<Channel>, request: NamedReq) -> Result
     Ok(users)
 }
 
-async fn list(node: &Node, as_json: bool) -> Result<String, Failure> {
+async fn list(node: &Node, as_json: bool) -> Result<String, SubcommandError> {
     let users = details(&mut UsersClient::new(connect(node).await?), NamedReq::default()).await?;
     if as_json {
         let to_json = |user: &UserDetails| {
@@ -219,11 +219,11 @@ pub(crate) enum AuthAction {
 }
 
 impl AuthAction {
-    pub(super) async fn run(self) -> Result<String, Failure> {
+    pub(super) async fn run(self) -> Result<String, SubcommandError> {
         let is_enabled = match self {
             AuthAction::Enable(node) => {
                 if node.login().is_none() {
-                    return Err(Failure::usage(
+                    return Err(SubcommandError::usage(
                         "pass the --user and --password-file of a member of $admins; to create one, run \
                          `event-store user add admin --group '$admins' --new-password-file FILE`"
                             .to_owned(),

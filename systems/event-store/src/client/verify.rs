@@ -9,7 +9,7 @@ use projections::Codes;
 use wire::read_models::VerifyRequest;
 use wire::read_models::projections_client::ProjectionsClient;
 
-use super::{Failure, Node, connect, error_message};
+use super::{Node, SubcommandError, connect, error_message};
 use crate::verify;
 
 /// The minimum interval between progress messages.
@@ -37,14 +37,14 @@ fn progress() -> impl FnMut(u64) {
 }
 
 impl Verify {
-    pub(super) async fn run(self, codes: &Codes) -> Result<String, Failure> {
+    pub(super) async fn run(self, codes: &Codes) -> Result<String, SubcommandError> {
         if let Some(directory) = self.data_dir {
             let mut show = progress();
             let checked = verify::check_directory(&directory, codes, |position| {
                 show(position);
                 true
             });
-            return checked.map_err(|fault| Failure::of_check(&fault));
+            return checked.map_err(|fault| SubcommandError::of_check(&fault));
         }
         let mut client = ProjectionsClient::new(connect(&self.node).await?);
         let messages = client.verify(VerifyRequest {}).await.map_err(|status| error_message(&status))?;
@@ -52,7 +52,7 @@ impl Verify {
         let mut show = progress();
         while let Some(message) = messages.message().await.map_err(|status| error_message(&status))? {
             if let Some(fault) = message.fault {
-                return Err(Failure::damaged(fault));
+                return Err(SubcommandError::damaged(fault));
             }
             if let Some(report) = message.report {
                 return Ok(report);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use events::View;
 use events::access::Caller;
 use events::cursor::Source;
-use events::group::{Backlog, BacklogMeter, Group, GroupId, MAX_GROUPS, Settings, Statistics};
+use events::group::{Backlog, BacklogMeter, Group, GroupId, GroupSettings, MAX_GROUPS, Statistics};
 use raft::Term;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
@@ -48,7 +48,7 @@ pub(crate) struct GroupReport {
     pub(crate) parked_by_nack: u64,
     pub(crate) parked_after_retries: u64,
     pub(crate) filter: Option<String>,
-    pub(crate) settings: Settings,
+    pub(crate) settings: GroupSettings,
     pub(crate) consumers: Vec<ConsumerReport>,
     pub(crate) access_denied: Option<Denial>,
 }
@@ -233,7 +233,7 @@ impl Groups {
 
 /// Decides whether a group is live or behind. `waiting` is the number of unfinished events that aren't in
 /// flight.
-fn status(waiting: u64, consumers: &[ConsumerReport], settings: &Settings) -> GroupStatus {
+fn status(waiting: u64, consumers: &[ConsumerReport], settings: &GroupSettings) -> GroupStatus {
     // Tolerate a small backlog while a consumer has free slots, because under load a few events are always
     // waiting to be sent.
     let has_room = consumers.iter().any(|consumer| consumer.available_slots > 0);

@@ -1,6 +1,6 @@
 //! Decodes the names and the settings of groups.
 
-use events::group::{Definition, GroupId, Settings, Start, Strategy};
+use events::group::{Definition, GroupId, GroupSettings, Start, Strategy};
 use tonic::Status;
 use wire::event_store::client::StreamIdentifier;
 use wire::event_store::client::groups::{self, DefineReq, define_req};
@@ -73,7 +73,7 @@ fn at(place: u64) -> Start {
     if i64::try_from(place).is_ok() { Start::At(place) } else { Start::End }
 }
 
-fn settings(given: &groups::Settings, start: Start, strategy: Strategy) -> Result<Settings, Status> {
+fn settings(given: &groups::Settings, start: Start, strategy: Strategy) -> Result<GroupSettings, Status> {
     let count = |name: &str, value: i64| {
         let valid = i32::try_from(value).ok().and_then(|value| u32::try_from(value).ok());
         valid.ok_or_else(|| Status::invalid_argument(format!("{name} must be between 0 and {}", i32::MAX)))
@@ -82,7 +82,7 @@ fn settings(given: &groups::Settings, start: Start, strategy: Strategy) -> Resul
         0 => count(name, ticks / TICKS_PER_MILLISECOND),
         _ => count(name, milliseconds.into()),
     };
-    Ok(Settings {
+    Ok(GroupSettings {
         start,
         resolves_links: given.resolve_links,
         strategy,

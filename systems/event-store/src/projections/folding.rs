@@ -9,7 +9,7 @@ use events::cursor::Source;
 use events::{Append, Reply, View};
 use node::Handle;
 use projections::{Options, Runner};
-use replica::Outcome;
+use replica::CallOutcome;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -106,7 +106,7 @@ async fn send_views(
             // Reset the receiver before taking the view, so that no later event is missed.
             all.mark_unchanged();
             match handle.stale(()).await {
-                Outcome::Done(Ok(Reply::View(view))) if view.position() > after || is_due => break view,
+                CallOutcome::Done(Ok(Reply::View(view))) if view.position() > after || is_due => break view,
                 // There are no new events, or the read failed. Wait for an event, a wakeup or the next poll.
                 _ => {
                     is_due |= tokio::select! {

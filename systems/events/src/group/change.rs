@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft::Entry;
 use serde::{Deserialize, Serialize};
 
-use super::{Definition, Group, GroupId, MAX_GROUPS, Settings, visible_revisions};
+use super::{Definition, Group, GroupId, GroupSettings, MAX_GROUPS, visible_revisions};
 use crate::append::{Append, Write};
 use crate::codec::{Malformed, get_long, put_long};
 use crate::event::EventId;
@@ -37,7 +37,7 @@ pub enum Change {
         /// The consumer group to update.
         id: GroupId,
         /// The group's new settings.
-        settings: Settings,
+        settings: GroupSettings,
         /// The position or revision that `settings.start` resolves to. It only applies if that setting has
         /// changed and the group has no checkpoint yet.
         start: u64,

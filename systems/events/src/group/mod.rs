@@ -30,7 +30,7 @@ pub(crate) use self::change::erase_parking_reason;
 pub use self::change::{Change, Command, Progress};
 pub use self::dispatcher::{Delivery, Dispatcher, Step};
 pub use self::losses::Losses;
-pub use self::settings::{Definition, FilterText, GroupId, InvalidGroup, Settings, Start, Strategy};
+pub use self::settings::{Definition, FilterText, GroupId, GroupSettings, InvalidGroup, Start, Strategy};
 pub use self::statistics::{ConsumerStatistics, Statistics};
 pub use self::window::{Action, ConsumerId};
 use crate::event::Event;

@@ -74,7 +74,7 @@ pub enum Strategy {
 /// The settings of a group, which can be updated.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Settings {
+pub struct GroupSettings {
     /// Where the group starts reading. Changing this setting has no effect once the group has a checkpoint.
     pub start: Start,
     /// Whether consumers get the targets of links.
@@ -105,10 +105,10 @@ pub struct Settings {
     pub read_batch_size: u32,
 }
 
-impl Default for Settings {
+impl Default for GroupSettings {
     /// The defaults of the clients of `KurrentDB`.
-    fn default() -> Settings {
-        Settings {
+    fn default() -> GroupSettings {
+        GroupSettings {
             start: Start::End,
             resolves_links: false,
             strategy: Strategy::RoundRobin,
@@ -182,7 +182,7 @@ pub struct Definition {
     /// An optional event filter, for a group on `$all`. It can't be changed after the group is created.
     pub filter: Option<FilterText>,
     /// The group's delivery and checkpoint settings.
-    pub settings: Settings,
+    pub settings: GroupSettings,
 }
 
 /// Why a group cannot be created.
@@ -204,7 +204,7 @@ pub enum InvalidGroup {
 
 impl Definition {
     /// A group without a filter.
-    pub fn new(id: GroupId, settings: Settings) -> Definition {
+    pub fn new(id: GroupId, settings: GroupSettings) -> Definition {
         Definition { id, filter: None, settings }
     }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 use raft::{Bugs, Mono};
 
 use super::consumer::Consumer;
-use super::settings::{Settings, Strategy};
+use super::settings::{GroupSettings, Strategy};
 use super::statistics::{Frontier, Statistics};
 use crate::bug::Bug;
 use crate::event::EventId;
@@ -95,7 +95,7 @@ pub(super) struct Parking {
 /// Tracks the events that a group has read but not finished, and assigns them to consumers.
 #[derive(Debug)]
 pub(super) struct Window {
-    settings: Settings,
+    settings: GroupSettings,
     /// The events that wait or are assigned.
     entries: BTreeMap<Key, Entry>,
     waiting: BTreeSet<Key>,
@@ -122,7 +122,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    pub(super) fn new(settings: Settings, bugs: Bugs) -> Window {
+    pub(super) fn new(settings: GroupSettings, bugs: Bugs) -> Window {
         Window {
             settings,
             entries: BTreeMap::new(),

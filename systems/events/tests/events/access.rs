@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use events::access::{AccessError, AuthStore, Caller, Change, StoredSettings};
 use events::cursor::Source;
-use events::group::{self, Definition, Dispatcher, GroupId, Settings};
+use events::group::{self, Definition, Dispatcher, GroupId, GroupSettings};
 use events::{Command, Delete, EventId, Expected, Reply, Store};
 use raft::{Now, StateMachine as _};
 
@@ -251,7 +251,7 @@ fn with_forbidden_stream() -> Node {
 /// Creates a group, and returns the data of the first page that `app` receives from it.
 fn consume(node: &mut Node, source: &str, resolves_links: bool) -> Result<Vec<Bytes>, AccessError> {
     let id = GroupId::new(source, if resolves_links { "targets" } else { "links" });
-    let settings = Settings { resolves_links, ..Settings::default() };
+    let settings = GroupSettings { resolves_links, ..GroupSettings::default() };
     let definition = Definition::new(id.clone(), settings);
     node.apply(&group::Change::Create { definition, start: 0 }.encode());
 

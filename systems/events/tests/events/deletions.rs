@@ -4,7 +4,7 @@ use bytes::Bytes;
 use events::access::Caller;
 use events::cursor::{Begin, Request, Source};
 use events::filter::Field;
-use events::group::{Change, Definition, Dispatcher, FilterText, GroupId, Settings, Strategy};
+use events::group::{Change, Definition, Dispatcher, FilterText, GroupId, GroupSettings, Strategy};
 use events::links::Item;
 use events::{Command, Delete, EventId, Expected, Reply, Store};
 use raft::{Now, StateMachine as _};
@@ -128,7 +128,7 @@ fn group_receives_deletions_with_their_events() {
     node.append(&[("person-1", "born", "")]);
     delete(&mut node, "person-1", true);
     let id = GroupId::new("$ce-person", "workers");
-    let settings = Settings { resolves_links: true, ..Settings::default() };
+    let settings = GroupSettings { resolves_links: true, ..GroupSettings::default() };
     node.apply(&Change::Create { definition: Definition::new(id.clone(), settings), start: 0 }.encode());
 
     let view = node.store.view();
@@ -166,7 +166,7 @@ fn pinned_group_sends_a_deletion_to_the_consumer_of_its_stream() {
         delete(&mut node, &stream, false);
     }
     let id = GroupId::new("$ce-person", "workers");
-    let settings = Settings { strategy: Strategy::Pinned, ..Settings::default() };
+    let settings = GroupSettings { strategy: Strategy::Pinned, ..GroupSettings::default() };
     node.apply(&Change::Create { definition: Definition::new(id.clone(), settings), start: 0 }.encode());
 
     let view = node.store.view();

@@ -7,7 +7,7 @@ use events::access::Caller;
 use events::cursor::{Begin, Request, Source};
 use events::filter::Field;
 use events::group::{
-    Action, Change, ConsumerId, Definition, Dispatcher, FilterText, GroupId, Settings, Start, Strategy,
+    Action, Change, ConsumerId, Definition, Dispatcher, FilterText, GroupId, GroupSettings, Start, Strategy,
 };
 use events::{Command, Delete, EventId, Expected, Reply, StoreError};
 use raft::{Now, StateMachine as _};
@@ -40,8 +40,8 @@ fn data(got: &[Received]) -> String {
     got.iter().map(|got| &got.data[..]).collect()
 }
 
-fn definition(source: &str, change: impl FnOnce(&mut Settings)) -> Definition {
-    let mut settings = Settings::default();
+fn definition(source: &str, change: impl FnOnce(&mut GroupSettings)) -> Definition {
+    let mut settings = GroupSettings::default();
     (settings.start, settings.resolves_links) = (Start::At(0), true);
     change(&mut settings);
     Definition::new(GroupId::new(source, "workers"), settings)
@@ -49,7 +49,7 @@ fn definition(source: &str, change: impl FnOnce(&mut Settings)) -> Definition {
 
 impl Leader {
     /// Creates a group on the stream `jobs`, and appends one event per letter.
-    fn with_jobs(letters: &str, change: impl FnOnce(&mut Settings)) -> Leader {
+    fn with_jobs(letters: &str, change: impl FnOnce(&mut GroupSettings)) -> Leader {
         let mut leader = Leader::new(definition("jobs", change));
         for letter in letters.chars() {
             leader.node.append(&[("jobs", "job", &letter.to_string())]);

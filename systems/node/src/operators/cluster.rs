@@ -15,7 +15,7 @@
 use bytes::Bytes;
 use prost::Message;
 use raft::{Change, Membership, NodeId};
-use replica::Outcome;
+use replica::CallOutcome;
 use tonic::{Request, Response, Status};
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::cluster_server::Cluster;
@@ -35,20 +35,20 @@ impl<M: Machine> Operators<M> {
     ) -> Result<Members, Status> {
         match self.handle.change(decide).await? {
             // This node has applied the change by now, so its local membership includes it.
-            Outcome::Done(_) => Ok(self.described(&self.handle.known_members())),
-            Outcome::Failed(why) => Err(rejection::failed(why)),
-            Outcome::Unknown(why) => Err(rejection::unknown(why)),
-            Outcome::Leads(_) | Outcome::Members(_) => Err(wrong_outcome()),
+            CallOutcome::Done(_) => Ok(self.described(&self.handle.known_members())),
+            CallOutcome::Failed(why) => Err(rejection::failed(why)),
+            CallOutcome::Unknown(why) => Err(rejection::unknown(why)),
+            CallOutcome::Leads(_) | CallOutcome::Members(_) => Err(wrong_outcome()),
         }
     }
 
     /// Reads the membership linearizably.
     async fn members_now(&self) -> Result<replica::Members, Status> {
         match self.handle.members().await {
-            Outcome::Members(members) => Ok(members),
-            Outcome::Failed(why) => Err(rejection::failed(why)),
-            Outcome::Unknown(why) => Err(rejection::unknown(why)),
-            Outcome::Done(_) | Outcome::Leads(_) => Err(wrong_outcome()),
+            CallOutcome::Members(members) => Ok(members),
+            CallOutcome::Failed(why) => Err(rejection::failed(why)),
+            CallOutcome::Unknown(why) => Err(rejection::unknown(why)),
+            CallOutcome::Done(_) | CallOutcome::Leads(_) => Err(wrong_outcome()),
         }
     }
 

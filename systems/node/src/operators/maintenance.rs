@@ -3,7 +3,7 @@
 use std::pin::Pin;
 
 use futures_util::Stream;
-use replica::Outcome;
+use replica::CallOutcome;
 use tonic::{Request, Response, Status};
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::alarm_request::AlarmAction;
@@ -47,10 +47,12 @@ impl<M: Machine> Operators<M> {
             return Err(Rejected::NotLeader.into());
         }
         match self.handle.transfer(Some(to)).await {
-            Outcome::Leads(_) => Ok(Response::new(pb::MoveLeaderResponse { header: Some(self.header(0)) })),
-            Outcome::Failed(why) => Err(rejection::failed(why)),
-            Outcome::Unknown(why) => Err(rejection::unknown(why)),
-            Outcome::Done(_) | Outcome::Members(_) => {
+            CallOutcome::Leads(_) => {
+                Ok(Response::new(pb::MoveLeaderResponse { header: Some(self.header(0)) }))
+            }
+            CallOutcome::Failed(why) => Err(rejection::failed(why)),
+            CallOutcome::Unknown(why) => Err(rejection::unknown(why)),
+            CallOutcome::Done(_) | CallOutcome::Members(_) => {
                 Err(Status::internal("the replica returned an unexpected outcome"))
             }
         }
@@ -77,7 +79,7 @@ impl<M: Machine> Maintenance for Operators<M> {
             return unserved("Alarm with the action ACTIVATE");
         }
         match self.handle.members().await {
-            Outcome::Failed(why) => Err(rejection::failed(why)),
+            CallOutcome::Failed(why) => Err(rejection::failed(why)),
             _ => Ok(Response::new(pb::AlarmResponse { header: Some(self.header(0)), alarms: Vec::new() })),
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::Stream;
 use prost::Message as _;
 use raft::{Membership, NodeId, StateMachine, codec};
-use replica::{Call, Outcome};
+use replica::{Call, CallOutcome};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::MissedTickBehavior;
 use tokio_stream::wrappers::ReceiverStream;
@@ -214,8 +214,10 @@ impl<M: Machine> Peer for Incoming<M> {
         let full = |_| Status::unavailable(format!("the queue of {} is full", identity.node));
         self.queue.try_send(handle::Request::Call(Call::Members, reply)).map_err(full)?;
         match response.await {
-            Ok(Outcome::Members(members)) => Ok(Response::new(roster(&identity.cluster, &members, false))),
-            Ok(Outcome::Failed(_)) => {
+            Ok(CallOutcome::Members(members)) => {
+                Ok(Response::new(roster(&identity.cluster, &members, false)))
+            }
+            Ok(CallOutcome::Failed(_)) => {
                 Ok(Response::new(roster(&identity.cluster, &self.shared.latest_members(), true)))
             }
             _ => Err(Status::unavailable(format!("{} has stopped", identity.node))),

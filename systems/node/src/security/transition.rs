@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use raft::{Membership, NodeId};
-use replica::Outcome;
+use replica::CallOutcome;
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep};
 
@@ -111,7 +111,7 @@ pub(crate) async fn finish<M: Machine>(
         let names = pending(&handle.shared.latest_members());
         if names.is_empty() {
             // Confirm with a linearizable read, because this node's log may lack the newest members.
-            if let Outcome::Members(members) = handle.members().await
+            if let CallOutcome::Members(members) = handle.members().await
                 && pending(&members).is_empty()
             {
                 transition.end(&directory);

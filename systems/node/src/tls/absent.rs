@@ -5,12 +5,12 @@ use std::io::{self, IoSlice, Read, Write};
 use tokio::io::ReadBuf;
 
 use super::files::Contents;
-use super::{BadTls, Protocols, Settings};
+use super::{BadTls, Protocols, TlsPortSettings};
 
 pub(super) enum Context {}
 
 impl Context {
-    pub(super) fn new(_: &Settings, _: &Contents) -> Result<Context, BadTls> {
+    pub(super) fn new(_: &TlsPortSettings, _: &Contents) -> Result<Context, BadTls> {
         Err(BadTls::new(
             "this program was built without TLS: build `raft-node` with the feature `tls`, or `harness` with `full`",
         ))
@@ -37,7 +37,7 @@ impl Session {
         match *self {}
     }
 
-    pub(super) fn check_names(&self, _: &Settings) -> io::Result<()> {
+    pub(super) fn check_names(&self, _: &TlsPortSettings) -> io::Result<()> {
         match *self {}
     }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Command, Error, value_parser};
 
-use super::{BadTls, File, Identity, Settings, Tls};
+use super::{BadTls, File, Identity, Tls, TlsPortSettings};
 
 /// The TLS flags of a client command: `--cacert`, `--cert` and `--cert-key`. The files are loaded during
 /// argument parsing, so an invalid file is reported as a usage error.
@@ -25,7 +25,8 @@ impl ClientFlags {
         let path = |flag| matches.get_one::<PathBuf>(flag).map(PathBuf::as_path);
         let Some(authority) = File::of("cacert", path("cacert")) else { return Ok(None) };
         let identity = Identity::of(("cert", path("cert")), ("cert-key", path("cert-key")))?;
-        Tls::load(Settings { identity, authorities: vec![authority], ..Settings::default() }).map(Some)
+        Tls::load(TlsPortSettings { identity, authorities: vec![authority], ..TlsPortSettings::default() })
+            .map(Some)
     }
 }
 

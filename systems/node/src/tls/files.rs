@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::settings::{BadTls, File, Identity, Settings};
+use super::settings::{BadTls, File, Identity, TlsPortSettings};
 
 /// The size of the largest file that is read, in bytes.
 const MAX_SIZE: u64 = 16 << 20;
@@ -29,7 +29,7 @@ pub(super) struct Content {
 }
 
 impl Contents {
-    pub(super) fn read(settings: &Settings) -> Result<Contents, BadTls> {
+    pub(super) fn read(settings: &TlsPortSettings) -> Result<Contents, BadTls> {
         let pair =
             |identity: &Identity| Ok::<_, BadTls>([read(&identity.certificate)?, read(&identity.key)?]);
         let identity = settings.identity.as_ref().map(pair).transpose()?;

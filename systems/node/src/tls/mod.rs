@@ -1,7 +1,7 @@
 //! TLS with client certificates, for every port of every server.
 //!
-//! A server translates its flags into [`Settings`], and loads them as a [`Tls`]. Encryption then happens
-//! inside the byte [`Stream`]. A [listener](crate::Accept::new) returns a connection only after its
+//! A server translates its flags into [`TlsPortSettings`], and loads them as a [`Tls`]. Encryption then
+//! happens inside the byte [`Stream`]. A [listener](crate::Accept::new) returns a connection only after its
 //! handshake, so application protocols never see a rejected client.
 //!
 //! The certificate files are reread for each new connection. Changed files take effect only if they are valid
@@ -32,7 +32,7 @@ pub(crate) use dial::Route;
 pub use dial::channel;
 pub(crate) use engine::Session;
 pub use handshakes::Protocols;
-pub use settings::{BadTls, Callers, File, Identity, Settings, Version};
+pub use settings::{BadTls, Callers, File, Identity, TlsPortSettings, Version};
 pub use stream::Stream;
 
 use engine::Context;
@@ -43,7 +43,7 @@ use files::Contents;
 pub struct Tls(Arc<Inner>);
 
 struct Inner {
-    settings: Settings,
+    settings: TlsPortSettings,
     state: Mutex<State>,
 }
 
@@ -59,7 +59,7 @@ impl Tls {
     ///
     /// # Errors
     /// A file cannot be used, or this build has no TLS.
-    pub fn load(settings: Settings) -> Result<Tls, BadTls> {
+    pub fn load(settings: TlsPortSettings) -> Result<Tls, BadTls> {
         let contents = Contents::read(&settings)?;
         let context = Arc::new(Context::new(&settings, &contents)?);
         Ok(Tls(Arc::new(Inner { settings, state: Mutex::new(State { seen: Ok(contents), context }) })))
@@ -73,7 +73,7 @@ impl Tls {
     /// True if a client certificate for the port `other` could also be used on this port: `other` asks for
     /// certificates, the two ports share a CA, and this port doesn't restrict certificate names.
     pub(crate) fn accepts_callers_of(&self, other: &Tls) -> bool {
-        let Settings { common_names, host_names, .. } = &self.0.settings;
+        let TlsPortSettings { common_names, host_names, .. } = &self.0.settings;
         let accepts_any_name = common_names.is_empty() && host_names.is_empty();
         let has_certified_callers = other.0.settings.callers != Callers::Anyone;
         accepts_any_name && has_certified_callers && self.context().shares_ca_with(&other.context())

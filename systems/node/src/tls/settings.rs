@@ -17,7 +17,7 @@ impl BadTls {
 
 /// The TLS settings for one kind of port, such as the client port or the peer port.
 #[derive(Clone, Debug, Default)]
-pub struct Settings {
+pub struct TlsPortSettings {
     /// The certificate and key to present. Required for a server, and optional for a client.
     pub identity: Option<Identity>,
     /// A separate certificate and key for outgoing connections. Defaults to `identity`.

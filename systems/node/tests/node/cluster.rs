@@ -14,7 +14,7 @@ use journal::Journal;
 use nemesis_net::Port;
 use node::{Config, End, Handle, Hooks, Listeners, Security};
 use raft::{Envelope, Index, Membership, Message, NodeId, RequestId, Role, SessionId, Term};
-use replica::Outcome;
+use replica::CallOutcome;
 use tempfile::TempDir;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Uri;
@@ -104,10 +104,10 @@ impl Cluster {
         in_time(async {
             loop {
                 match self.nodes[&id].read(()).await {
-                    Outcome::Done(reply) => return reply,
-                    Outcome::Failed(_) => tokio::time::sleep(Duration::from_millis(10)).await,
-                    Outcome::Unknown(why) => panic!("a read is never unknown: {why}"),
-                    Outcome::Leads(_) | Outcome::Members(_) => panic!("unexpected outcome"),
+                    CallOutcome::Done(reply) => return reply,
+                    CallOutcome::Failed(_) => tokio::time::sleep(Duration::from_millis(10)).await,
+                    CallOutcome::Unknown(why) => panic!("a read is never unknown: {why}"),
+                    CallOutcome::Leads(_) | CallOutcome::Members(_) => panic!("unexpected outcome"),
                 }
             }
         })
@@ -122,8 +122,11 @@ async fn write(node: &Handle<Journal>, text: &str) -> Vec<Bytes> {
     in_time(async {
         loop {
             match node.write(Bytes::copy_from_slice(text.as_bytes()), Some(id)).await {
-                Outcome::Done(reply) => return reply,
-                Outcome::Failed(_) | Outcome::Unknown(_) | Outcome::Leads(_) | Outcome::Members(_) => {
+                CallOutcome::Done(reply) => return reply,
+                CallOutcome::Failed(_)
+                | CallOutcome::Unknown(_)
+                | CallOutcome::Leads(_)
+                | CallOutcome::Members(_) => {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
             }
@@ -182,7 +185,7 @@ async fn restarted_node_catches_up() {
     cluster.write(leader, "two").await;
     cluster.start(away, "test", None).await;
     let state = eventually("the node has caught up", async || {
-        let Outcome::Done(state) = cluster.nodes[&away].stale(()).await else {
+        let CallOutcome::Done(state) = cluster.nodes[&away].stale(()).await else {
             panic!("a stale read answers")
         };
         (state.len() >= 2).then_some(state)
@@ -203,15 +206,15 @@ async fn node_has_caught_up_only_once_it_has_applied_what_it_missed() {
 
     cluster.start(away, "test", None).await;
     let node = cluster.nodes[&away].clone();
-    assert!(matches!(node.read(()).await, Outcome::Failed(_)));
+    assert!(matches!(node.read(()).await, CallOutcome::Failed(_)));
     assert!(!node.has_caught_up());
 
     cluster.start(second, "test", None).await;
     in_time(node.caught_up()).await;
-    assert_eq!(node.stale(()).await, Outcome::Done(vec!["missed".into()]));
+    assert_eq!(node.stale(()).await, CallOutcome::Done(vec!["missed".into()]));
 
     cluster.stop(second).await;
-    assert!(matches!(node.read(()).await, Outcome::Failed(_)));
+    assert!(matches!(node.read(()).await, CallOutcome::Failed(_)));
     assert!(node.has_caught_up(), "losing the quorum changes nothing");
 }
 
@@ -327,8 +330,8 @@ async fn stopped_node_rejects_calls() {
         async move { handle.read(()).await }
     });
     assert_eq!(handle.stop().await.exit_code(), 0);
-    assert!(matches!(waiting.await.unwrap(), Outcome::Failed(_)));
-    assert!(matches!(handle.write(Bytes::from_static(b"late"), None).await, Outcome::Failed(_)));
+    assert!(matches!(waiting.await.unwrap(), CallOutcome::Failed(_)));
+    assert!(matches!(handle.write(Bytes::from_static(b"late"), None).await, CallOutcome::Failed(_)));
     assert!(
         tokio::net::TcpStream::connect(cluster.addresses[&NodeId(1)]).await.is_err(),
         "its port is closed"
@@ -355,7 +358,7 @@ async fn full_queue_rejects_calls_immediately() {
     let calls = (0..10).map(|_| handle.stale(()));
     let outcomes = futures_util::future::join_all(calls).await;
     let rejected =
-        outcomes.iter().filter(|outcome| **outcome == Outcome::Failed(replica::Failed::Busy)).count();
+        outcomes.iter().filter(|outcome| **outcome == CallOutcome::Failed(replica::Failed::Busy)).count();
     assert_eq!(rejected, 8, "{outcomes:?}");
     handle.stop().await;
 }
@@ -417,7 +420,7 @@ async fn second_leader_in_one_term_halts_the_node_with_code_3() {
     assert_eq!(end.exit_code(), 3, "{end}");
     assert!(end.to_string().contains("n2") && end.to_string().contains("n3"), "{end}");
     assert!(handle.status().halted.is_some());
-    assert!(matches!(handle.stale(()).await, Outcome::Failed(_)), "a halted node answers no reads");
+    assert!(matches!(handle.stale(()).await, CallOutcome::Failed(_)), "a halted node answers no reads");
 }
 
 #[tokio::test]

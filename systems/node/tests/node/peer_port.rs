@@ -1,6 +1,6 @@
 //! Tests the check that the TLS settings keep clients from connecting to a node's peer port.
 
-use node::tls::{Callers, File, Settings, Tls};
+use node::tls::{Callers, File, Tls, TlsPortSettings};
 use node::{Password, Security};
 
 /// `CLIENT_CA` and `PEER_CA` are self-signed certificates. The test makes no handshake, so it doesn't need
@@ -34,11 +34,11 @@ fn peer_port_is_open_if_it_accepts_the_certificates_of_clients() {
     let trusting = |name: &str, certificates: &[&str]| {
         let path = directory.path().join(name);
         std::fs::write(&path, certificates.concat()).unwrap();
-        let mut settings = Settings::default();
+        let mut settings = TlsPortSettings::default();
         settings.authorities.extend(File::of("ca", Some(&path)));
         settings
     };
-    let check = |peers: &Settings, clients: &Settings, password: Password| {
+    let check = |peers: &TlsPortSettings, clients: &TlsPortSettings, password: Password| {
         let security = Security {
             peers: Some(Tls::load(peers.clone()).unwrap()),
             clients: Some(Tls::load(clients.clone()).unwrap()),

@@ -11,7 +11,7 @@ use nemesis_net::Port;
 use node::{Config, End, Handle, Hooks, Listeners, Security};
 use raft::machine::Unreadable;
 use raft::{Command, Entry, Membership, NodeId, RequestError, SessionId, StateMachine, Unchanged};
-use replica::{Failed, Outcome, Unknown};
+use replica::{CallOutcome, Failed, Unknown};
 use tempfile::TempDir;
 use wal::Identity;
 
@@ -123,11 +123,12 @@ impl Cluster {
 
     /// Repeats a write until it is executed.
     async fn set(&self, id: NodeId, command: Command) {
-        until(async || matches!(self.nodes[&id].write(command.clone(), None).await, Outcome::Done(_))).await;
+        until(async || matches!(self.nodes[&id].write(command.clone(), None).await, CallOutcome::Done(_)))
+            .await;
     }
 
     async fn has(&self, id: NodeId, value: u8) {
-        until(async || self.nodes[&id].read(()).await == Outcome::Done(value)).await;
+        until(async || self.nodes[&id].read(()).await == CallOutcome::Done(value)).await;
     }
 }
 
@@ -148,7 +149,7 @@ async fn new_command_is_rejected_until_all_members_support_it() {
         // Retry until the rejection names the outdated member. At first, it may name an upgraded member that
         // hasn't announced which commands it supports yet.
         let names_the_earlier = async || match node.write(SET_TO_TWO, None).await {
-            Outcome::Failed(Failed::Refused(why)) => why == rejection(third),
+            CallOutcome::Failed(Failed::Refused(why)) => why == rejection(third),
             other => panic!("not rejected: {other:?}"),
         };
         until(names_the_earlier).await;
@@ -176,8 +177,8 @@ async fn leader_rejects_forwarded_command_that_a_member_cannot_execute() {
     cluster.set(careless, SET_TO_ONE).await;
 
     let is_rejected = async || match cluster.nodes[&careless].write(SET_TO_TWO, None).await {
-        Outcome::Done(_) => panic!("it was executed"),
-        ref rejected @ Outcome::Unknown(Unknown::Refused(why)) => {
+        CallOutcome::Done(_) => panic!("it was executed"),
+        ref rejected @ CallOutcome::Unknown(Unknown::Refused(why)) => {
             why == rejection(earlier) && cluster.nodes[&careless].needs_upgrade(rejected).is_some()
         }
         _ => false,

@@ -34,7 +34,7 @@ const FEATURE_GATES: &str = "FastLeaseKeepAlive InitialCorruptCheck NonBlockingD
 
 /// The treatment of a setting that this server has no flag for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Verdict {
+enum Treatment {
     /// The value describes what this server does anyway.
     Satisfied,
     /// The setting is harmless. The optional note says what this server does instead.
@@ -44,49 +44,54 @@ enum Verdict {
 }
 
 /// Returns `None` if etcd has no such setting.
-fn verdict(full_name: &str, value: &str) -> Option<Verdict> {
+fn verdict(full_name: &str, value: &str) -> Option<Treatment> {
     let name = full_name.strip_prefix("experimental-").unwrap_or(full_name);
     let is_off = boolean(value) == Some(false);
-    let note = |text| Verdict::Ignored(Some(text));
+    let note = |text| Treatment::Ignored(Some(text));
     let (is_satisfied, otherwise) = match name {
         "discovery" | "discovery-srv" | "discovery-endpoints" | "discovery-config" => {
-            (false, Verdict::Rejected("list the members in --initial-cluster"))
+            (false, Treatment::Rejected("list the members in --initial-cluster"))
         }
-        "proxy" => (value == "off", Verdict::Rejected("connect the clients to the members")),
-        "force-new-cluster" => (is_off, Verdict::Rejected("use `raft-node recover`")),
-        "wal-dir" => (false, Verdict::Rejected("remove it; the log is stored in --data-dir")),
-        "host-whitelist" => (value == "*", Verdict::Rejected("use client certificates to restrict access")),
-        "cors" => (value == "*", Verdict::Rejected("remove it; requests from web pages are always rejected")),
-        "listen-client-http-urls" => (false, Verdict::Rejected("add the addresses to --listen-client-urls")),
-        "auth-token" => (value == "simple", Verdict::Rejected("remove it to use simple tokens")),
+        "proxy" => (value == "off", Treatment::Rejected("connect the clients to the members")),
+        "force-new-cluster" => (is_off, Treatment::Rejected("use `raft-node recover`")),
+        "wal-dir" => (false, Treatment::Rejected("remove it; the log is stored in --data-dir")),
+        "host-whitelist" => (value == "*", Treatment::Rejected("use client certificates to restrict access")),
+        "cors" => {
+            (value == "*", Treatment::Rejected("remove it; requests from web pages are always rejected"))
+        }
+        "listen-client-http-urls" => {
+            (false, Treatment::Rejected("add the addresses to --listen-client-urls"))
+        }
+        "auth-token" => (value == "simple", Treatment::Rejected("remove it to use simple tokens")),
         "bcrypt-cost" if value.parse().is_ok_and(|cost: u32| cost < 10) => (false, note("the cost is 10")),
-        "bcrypt-cost" => (value == "10", Verdict::Rejected("remove it; the cost is always 10")),
-        "enable-v2v3" => (false, Verdict::Rejected("use API v3")),
+        "bcrypt-cost" => (value == "10", Treatment::Rejected("remove it; the cost is always 10")),
+        "enable-v2v3" => (false, Treatment::Rejected("use API v3")),
         "enable-lease-checkpoint" | "enable-lease-checkpoint-persist" => {
-            (is_off, Verdict::Rejected("remove it; a new leader restarts the TTLs of all leases"))
+            (is_off, Treatment::Rejected("remove it; a new leader restarts the TTLs of all leases"))
         }
-        "corrupt-check-time" | "compact-hash-check-enabled" => {
-            (is_off || value == "0s", Verdict::Rejected("compare the members with `etcdctl endpoint hashkv`"))
-        }
-        "feature-gates" if value.split(',').all(is_harmless_gate) => (false, Verdict::Ignored(None)),
+        "corrupt-check-time" | "compact-hash-check-enabled" => (
+            is_off || value == "0s",
+            Treatment::Rejected("compare the members with `etcdctl endpoint hashkv`"),
+        ),
+        "feature-gates" if value.split(',').all(is_harmless_gate) => (false, Treatment::Ignored(None)),
         "feature-gates" => (
             false,
-            Verdict::Rejected("remove the gates for hash checks and lease checkpoints, and unknown gates"),
+            Treatment::Rejected("remove the gates for hash checks and lease checkpoints, and unknown gates"),
         ),
 
         // This server is stricter than these settings ask. `kubeadm` and etcd's sample file use some of them.
         "enable-v2" => (is_off, note("only API v3 is served")),
         "initial-corrupt-check" => (is_off, note("a starting node verifies the checksums of its own files")),
-        "peer-skip-client-san-verification" => (false, Verdict::Ignored(None)),
+        "peer-skip-client-san-verification" => (false, Treatment::Ignored(None)),
         "strict-reconfig-check" => (!is_off, note("a change that would lose the quorum is always rejected")),
         "unsafe-no-fsync" => (is_off, note("writes are always synced")),
 
         _ if [DIAGNOSTICS, TUNING, DEPENDENT].iter().any(|list| has(list, name) || has(list, full_name)) => {
-            (false, Verdict::Ignored(None))
+            (false, Treatment::Ignored(None))
         }
         _ => return None,
     };
-    Some(if is_satisfied { Verdict::Satisfied } else { otherwise })
+    Some(if is_satisfied { Treatment::Satisfied } else { otherwise })
 }
 
 fn has(list: &str, name: &str) -> bool {
@@ -110,13 +115,13 @@ pub(super) fn is_flag_of_etcd(name: &str) -> bool {
 /// The setting affects data or access.
 pub(super) fn check(Setting { name, value, origin, .. }: &Setting) -> Result<Option<String>, String> {
     match verdict(name, value) {
-        Some(Verdict::Satisfied) => Ok(None),
-        Some(Verdict::Ignored(Some(note))) => Ok(Some(format!("{origin} ({note})"))),
-        Some(Verdict::Rejected(hint)) => Err(format!("{origin} is not supported\n  hint: {hint}")),
+        Some(Treatment::Satisfied) => Ok(None),
+        Some(Treatment::Ignored(Some(note))) => Ok(Some(format!("{origin} ({note})"))),
+        Some(Treatment::Rejected(hint)) => Err(format!("{origin} is not supported\n  hint: {hint}")),
         None if name.contains("transport-security") => {
             Err(format!("{origin} is not supported, and without it the node may be less protected"))
         }
         // etcd ignores unknown keys in its file too.
-        Some(Verdict::Ignored(None)) | None => Ok(Some(origin.clone())),
+        Some(Treatment::Ignored(None)) | None => Ok(Some(origin.clone())),
     }
 }

@@ -7,7 +7,7 @@ use wal::Disk;
 
 use super::Replica;
 use crate::interface::{Effects, Fate, Halt, Members, Noted};
-use crate::sessions::Verdict;
+use crate::sessions::SessionCheck;
 
 impl<M: StateMachine, D: Disk> Replica<M, D> {
     /// Executes a committed entry, unless its request was executed before.
@@ -52,12 +52,12 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             return Fate::Passed;
         };
         match self.sessions.admit(request, entry.stamp, entry.id.index.0) {
-            Verdict::Repeat(_) if self.config.bugs.has(Bug::IgnoreSessions) => {
+            SessionCheck::Repeat(_) if self.config.bugs.has(Bug::IgnoreSessions) => {
                 self.execute(request.id, entry)
             }
-            Verdict::Repeat(reply) => Fate::Repeated(reply),
-            Verdict::Forgotten => Fate::Forgotten,
-            Verdict::Execute => self.execute(request.id, entry),
+            SessionCheck::Repeat(reply) => Fate::Repeated(reply),
+            SessionCheck::Forgotten => Fate::Forgotten,
+            SessionCheck::Execute => self.execute(request.id, entry),
         }
     }
 

@@ -6,7 +6,7 @@ use raft::{Input, Mono, Now, Proposal, Request, StateMachine};
 use wal::Disk;
 
 use super::Replica;
-use crate::interface::{Call, CallId, Effects, Failed, Outcome, Timer, Wait};
+use crate::interface::{Call, CallId, CallOutcome, Effects, Failed, Timer, Wait};
 
 /// How often calls are checked for timeouts.
 pub(super) const CHECK_CALLS: Duration = Duration::from_millis(100);
@@ -24,9 +24,9 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             effects.arm.insert(Timer::Calls, Wait::Exactly(CHECK_CALLS));
         }
         match call {
-            Call::Stale(query) => effects.reply.push((id, Outcome::Done(self.machine.query(&query)))),
+            Call::Stale(query) => effects.reply.push((id, CallOutcome::Done(self.machine.query(&query)))),
             _ if self.waiting.len() >= self.config.calls => {
-                effects.reply.push((id, Outcome::Failed(Failed::Busy)));
+                effects.reply.push((id, CallOutcome::Failed(Failed::Busy)));
             }
             Call::Read(query) => self.queue_read(id, Some(query), deadline),
             Call::Members => self.queue_read(id, None, deadline),
@@ -58,8 +58,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     pub(super) fn answer_due_reads(&mut self, effects: &mut Effects<M::Reply>) {
         for (call, query) in self.waiting.due(self.applied) {
             let outcome = match query {
-                Some(query) => Outcome::Done(self.machine.query(&query)),
-                None => Outcome::Members(self.members.clone()),
+                Some(query) => CallOutcome::Done(self.machine.query(&query)),
+                None => CallOutcome::Members(self.members.clone()),
             };
             effects.reply.push((call, outcome));
         }

@@ -4,7 +4,7 @@ use raft::{Bug, ClientResponse, Input, NodeId, Now, Output, StateMachine};
 use wal::Disk;
 
 use super::Replica;
-use crate::interface::{Effects, Halt, Noted, Outcome, Timer};
+use crate::interface::{CallOutcome, Effects, Halt, Noted, Timer};
 
 /// The maximum number of messages that can wait for a stalled disk. Beyond that, the oldest are dropped, as
 /// if the network had lost them.
@@ -83,7 +83,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             ClientResponse::Forwarded { id, .. } => self.waiting.forwarded(id),
             ClientResponse::ReadAt { id, index } => self.waiting.read_at(id, index),
             ClientResponse::Transferred { id, to } => {
-                self.waiting.transferred(id, Outcome::Leads(to), &mut effects.reply);
+                self.waiting.transferred(id, CallOutcome::Leads(to), &mut effects.reply);
             }
             ClientResponse::Rejected { id, why } => {
                 // If the rejected request was to open this node's session, don't retry it immediately. A node

@@ -27,7 +27,7 @@ pub(crate) const NODES: [NodeId; 3] = [N1, N2, N3];
 pub(crate) const ELECTION: Timer = Timer::Raft(raft::Timer::Election);
 pub(crate) const HEARTBEAT: Timer = Timer::Raft(raft::Timer::Heartbeat);
 
-pub(crate) type Outcome = replica::Outcome<Vec<Bytes>>;
+pub(crate) type Outcome = replica::CallOutcome<Vec<Bytes>>;
 
 /// Returns the strings `line N` for each `N` in `from..to`.
 pub(crate) fn lines(from: usize, to: usize) -> Vec<String> {
@@ -193,7 +193,7 @@ impl Cluster {
         &mut self,
         id: NodeId,
         amount: replica::Reclaim,
-    ) -> Option<Result<(), wal::Failure>> {
+    ) -> Option<Result<(), wal::DiskError>> {
         self.begin_batch(id);
         self.nodes.get_mut(&id).unwrap().replica.reclaim(amount);
         self.end_batch(id);

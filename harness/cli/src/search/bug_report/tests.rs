@@ -66,7 +66,7 @@ fn project_with_report() -> (TempDir, PathBuf) {
         finding: &Finding::new(Kind::History, "history: <b>lost</b> write", "n1 said hush1"),
         saved: &SavedFinding::new(SavedEngine::Run, "history: lost write", &Coverage::default()),
         run: &root.join("run"),
-        results: &runner::Observed::default().into_record(&plan.layout, 0, report::Verdict::Invalid),
+        results: &runner::Observed::default().into_record(&plan.layout, 0, report::RunVerdict::Invalid),
     };
     report.write(&directory).unwrap();
     (project, directory.path().to_owned())

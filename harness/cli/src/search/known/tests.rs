@@ -14,7 +14,7 @@ fn coverage(faults: &[&str]) -> Coverage {
 
 /// Returns the new findings of a run, and the search's verdict. Three findings are known: a stale read, a
 /// crash, and a lost write that needs a partition.
-fn new_findings(faults: &[&str], findings: &[(Kind, &str)]) -> (Vec<String>, Verdict) {
+fn new_findings(faults: &[&str], findings: &[(Kind, &str)]) -> (Vec<String>, RunVerdict) {
     let known =
         [("stale read", &[][..]), ("crash", &[]), ("lost write", &["partition"])].map(|(name, faults)| {
             KnownFinding {
@@ -23,7 +23,7 @@ fn new_findings(faults: &[&str], findings: &[(Kind, &str)]) -> (Vec<String>, Ver
                 saved: SavedFinding::new(SavedEngine::Run, name, &coverage(faults)),
             }
         });
-    let mut outcome = Outcome { coverage: coverage(faults), ..Outcome::default() };
+    let mut outcome = RunOutcome { coverage: coverage(faults), ..RunOutcome::default() };
     outcome.set_findings(findings.iter().map(|(kind, name)| Finding::new(*kind, *name, "")));
     KnownFindings(known.into()).separate(1, &mut Case::default(), &mut outcome, &|_| unreachable!()).unwrap();
 
@@ -36,10 +36,10 @@ fn new_findings(faults: &[&str], findings: &[(Kind, &str)]) -> (Vec<String>, Ver
 #[test]
 fn known_finding_hides_neither_another_name_nor_another_fault() {
     let [stale, lost] = ["stale read", "lost write"].map(|name| (Kind::History, name));
-    let new_loss = (vec!["lost write".to_owned()], Verdict::Invalid);
+    let new_loss = (vec!["lost write".to_owned()], RunVerdict::Invalid);
     assert_eq!(new_findings(&["kill"], &[stale, lost]), new_loss);
     assert_eq!(new_findings(&["kill"], &[lost]), new_loss);
-    assert_eq!(new_findings(&["kill", "partition"], &[stale, lost]), (Vec::new(), Verdict::Valid));
+    assert_eq!(new_findings(&["kill", "partition"], &[stale, lost]), (Vec::new(), RunVerdict::Valid));
 }
 
 #[test]
@@ -61,14 +61,14 @@ fn finding_is_known_only_if_the_further_faults_pass_alone() {
     // and whether the case to reduce still contains the kill.
     let separate = |without_kill: Option<Kind>| {
         let mut case = Case { schedule: Some(steps.to_owned()), ..Case::default() };
-        let mut outcome = Outcome {
+        let mut outcome = RunOutcome {
             coverage: record.coverage.clone(),
             directory: Some(temporary.path().to_owned()),
-            ..Outcome::default()
+            ..RunOutcome::default()
         };
         outcome.set_findings([Finding::new(Kind::History, "lost write", "")]);
         let repeat = |_: &Case| {
-            let mut outcome = Outcome::default();
+            let mut outcome = RunOutcome::default();
             outcome.set_findings(without_kill.map(|kind| Finding::new(kind, "lost write", "")));
             Ok(Ended::Outcome(Box::new(outcome)))
         };
@@ -85,14 +85,14 @@ fn finding_is_known_only_if_the_further_faults_pass_alone() {
     for recurs in [true, false] {
         let mut damaged = Finding::new(Kind::History, "lost write (after damage)", "");
         damaged.precondition = Some("after damage".to_owned());
-        let mut outcome = Outcome {
+        let mut outcome = RunOutcome {
             coverage: record.coverage.clone(),
             directory: Some(temporary.path().to_owned()),
-            ..Outcome::default()
+            ..RunOutcome::default()
         };
         outcome.set_findings([damaged]);
         let repeat = |case: &Case| {
-            let mut rerun = Outcome::default();
+            let mut rerun = RunOutcome::default();
             if recurs && case.schedule.as_ref().unwrap().contains("kill") {
                 rerun.coverage = coverage(&["kill"]);
                 rerun.set_findings([Finding::new(Kind::History, "lost write", "")]);
@@ -108,9 +108,9 @@ fn finding_is_known_only_if_the_further_faults_pass_alone() {
 #[test]
 fn suspicion_counts_unless_a_known_outage_explains_it() {
     let doubt = (Kind::Undecided, "no agreement");
-    assert_eq!(new_findings(&[], &[doubt]).1, Verdict::Unknown);
-    assert_eq!(new_findings(&[], &[(Kind::History, "stale read"), doubt]).1, Verdict::Unknown);
-    assert_eq!(new_findings(&[], &[(Kind::Crash, "crash"), doubt]).1, Verdict::Valid);
+    assert_eq!(new_findings(&[], &[doubt]).1, RunVerdict::Unknown);
+    assert_eq!(new_findings(&[], &[(Kind::History, "stale read"), doubt]).1, RunVerdict::Unknown);
+    assert_eq!(new_findings(&[], &[(Kind::Crash, "crash"), doubt]).1, RunVerdict::Valid);
 }
 
 #[test]
@@ -128,12 +128,12 @@ fn finding_with_another_sampled_value_is_known_only_if_it_recurs_with_the_saved_
 
     // Returns whether the finding is known. `recurs` is true if a run with the saved value has it too.
     let is_known = |name: &str, mut case: Case, recurs: bool| {
-        let mut outcome = Outcome::default();
+        let mut outcome = RunOutcome::default();
         outcome.set_findings([Finding::new(Kind::History, name, "")]);
         let failed = outcome.clone();
         let repeat = |case: &Case| {
             assert_eq!(case.flags().settings, sampled("snapshot-count=50").flags().settings);
-            Ok(Ended::Outcome(Box::new(if recurs { failed.clone() } else { Outcome::default() })))
+            Ok(Ended::Outcome(Box::new(if recurs { failed.clone() } else { RunOutcome::default() })))
         };
         known.separate(1, &mut case, &mut outcome, &repeat).unwrap();
         outcome.has_only_known_findings()
@@ -178,7 +178,7 @@ fn report_of_release_0_1_5_matches_the_renamed_finding() {
 
     let mut renamed = Finding::new(Kind::History, "history: missed event", "");
     renamed.former_signatures.push("history: watch".to_owned());
-    let mut outcome = Outcome::default();
+    let mut outcome = RunOutcome::default();
     outcome.set_findings([renamed]);
     let known = KnownFindings::read(&[report.path().to_owned()]).unwrap();
     let mut case = Case::read(report.path()).unwrap();

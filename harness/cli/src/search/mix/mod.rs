@@ -28,7 +28,7 @@ use nemesis::{FaultEntry, FaultList, Kind, Link};
 use report::exit::CliError;
 use report::series::Definition;
 use report::words::quote;
-use report::{Fact, Outcome, Rule, Verdict};
+use report::{Fact, Rule, RunOutcome, RunVerdict};
 use runner::{Plan, Variation};
 use workload::registry;
 
@@ -187,10 +187,10 @@ impl Mix {
 
     /// Adds the workload, crash model and one-way partition that a run tested to its coverage. All other
     /// choices get a count of 0, so that the summary can list those that were never tested.
-    pub(super) fn add_coverage(&self, case: &Case, outcome: &mut Outcome) {
+    pub(super) fn add_coverage(&self, case: &Case, outcome: &mut RunOutcome) {
         sweeps::count_faults(outcome);
         let is_conclusive =
-            outcome.finding.as_ref().is_none_or(|finding| finding.verdict() == Verdict::Invalid);
+            outcome.finding.as_ref().is_none_or(|finding| finding.verdict() == RunVerdict::Invalid);
         for workload in self.all_workloads() {
             let is_tested = is_conclusive && workload == self.workload_of(case);
             outcome.coverage.add_workload(&workload, is_tested.into());

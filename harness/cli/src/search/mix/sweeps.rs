@@ -5,7 +5,7 @@
 //! seeds go to other runs.
 
 use nemesis::{FaultEntry, Faults, RequestCounts, RequestFault};
-use report::{Outcome, RequestTable};
+use report::{RequestTable, RunOutcome};
 
 use super::faults::FAULT_FLAGS;
 use super::{LOW_RATE, Mix};
@@ -176,7 +176,7 @@ impl Mix {
 
 /// Adds the request faults that had an effect to `requested_faults`. Otherwise, the run would count as
 /// fault-free.
-pub(super) fn count_faults(outcome: &mut Outcome) {
+pub(super) fn count_faults(outcome: &mut RunOutcome) {
     let coverage = &outcome.coverage;
     let faults = coverage.requests().rows().iter().flat_map(|row| row.faults.keys());
     outcome.requested_faults.extend(faults.filter(|fault| coverage.effective(fault) > 0).cloned());

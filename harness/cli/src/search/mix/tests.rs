@@ -282,7 +282,7 @@ fn sweeps_give_way_when_they_stop_making_progress() {
 fn posix_model_is_untested_until_a_power_failure_uses_it() {
     let mut mix = mix("-w set --nemesis kill");
     mix.aimed_faults.push(FaultEntry::new("power", None));
-    let mut outcome = Outcome::default();
+    let mut outcome = RunOutcome::default();
     outcome.coverage.add_faults("power", 1);
     let mut case = Case::default();
     mix.add_coverage(&case, &mut outcome);

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use itertools::Itertools as _;
 use nemesis::{End, FaultEntry, RequestFault, Roles, Span, Start, Step, Time, Wait};
 use report::exit::CliError;
-use report::{Finding, InjectedFault, Outcome};
+use report::{Finding, InjectedFault, RunOutcome};
 use runner::RealRun;
 
 use crate::case::Case;
@@ -158,7 +158,7 @@ impl Narrowing<'_> {
         Ok(None)
     }
 
-    fn first_failure(&self, cases: &[Case]) -> Result<Option<(usize, Outcome)>, CliError> {
+    fn first_failure(&self, cases: &[Case]) -> Result<Option<(usize, RunOutcome)>, CliError> {
         let mut first = None;
         self.tries.probe(cases, self.deadline, &mut |index, failed| {
             first = failed.map(|outcome| (index, outcome));

@@ -7,11 +7,11 @@ use std::path::PathBuf;
 
 use super::*;
 
-fn recorded(name: &str) -> Outcome {
+fn recorded(name: &str) -> RunOutcome {
     let directory = PathBuf::from_iter([env!("CARGO_MANIFEST_DIR"), "tests/recorded-runs", name]);
     let record = report::RunRecord::read(&directory).unwrap();
 
-    let mut outcome = Outcome::default();
+    let mut outcome = RunOutcome::default();
     outcome.set_findings(record.findings.into_iter().chain(record.doubts));
     outcome.coverage = record.coverage;
     outcome.directory = Some(directory);
@@ -23,7 +23,12 @@ fn recorded(name: &str) -> Outcome {
 struct Playback<'a>(&'a [&'a str], SavedFinding);
 
 impl Variations for Playback<'_> {
-    fn run(&self, number: u64, _: &Path, _: &(dyn Fn() -> bool + Sync)) -> Result<Option<Outcome>, CliError> {
+    fn run(
+        &self,
+        number: u64,
+        _: &Path,
+        _: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<RunOutcome>, CliError> {
         let index = usize::try_from(number).unwrap().min(self.0.len() - 1);
         let mut outcome = recorded(self.0[index]);
         check_conditions(&self.1, &mut outcome)?;

@@ -18,7 +18,7 @@ use nemesis::{Aim, Capability, End, Fault, Kind, Nodes, Roles, Schedule, Span, S
 use report::exit::CliError;
 use report::recheck::{Control, ControlResult, SavedFinding};
 use report::signals::is_interrupted;
-use report::{Finding, Outcome};
+use report::{Finding, RunOutcome};
 use runner::Plan;
 
 use super::{MAX_DELAY_MILLIS, RunVariations};
@@ -161,7 +161,7 @@ impl Control for Rollback<'_> {
         number: u64,
         out: &Path,
         must_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<Outcome>, CliError> {
+    ) -> Result<Option<RunOutcome>, CliError> {
         self.variations.launch(&self.case(number)?, number, out, must_stop)
     }
 

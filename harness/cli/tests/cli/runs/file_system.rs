@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use faulty_disk::model::{Image, Op, Pattern};
-use faulty_disk::{Call, Disk, HELPER, Settings};
+use faulty_disk::{Call, Disk, DiskSettings, HELPER};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
@@ -29,10 +29,11 @@ impl Machine {
         Machine::with(|_| ())
     }
 
-    fn with(change: impl FnOnce(&mut Settings)) -> Option<Machine> {
+    fn with(change: impl FnOnce(&mut DiskSettings)) -> Option<Machine> {
         let dir = has_fuse().then(|| tempfile::tempdir().unwrap())?;
         fs::create_dir(dir.path().join("data")).unwrap();
-        let mut settings = Settings { sync_delay: Duration::ZERO, writes_back: false, ..Settings::default() };
+        let mut settings =
+            DiskSettings { sync_delay: Duration::ZERO, writes_back: false, ..DiskSettings::default() };
         change(&mut settings);
         let disk = Disk::open(&dir.path().join("data"), &dir.path().join("socket"), settings).unwrap();
         Some(Machine { disk, dir })

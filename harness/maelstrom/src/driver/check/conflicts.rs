@@ -112,12 +112,12 @@ mod tests {
     use super::super::progress::tests::{Reply, recorded};
     use super::*;
     use crate::driver::script::{Fault, PlannedFault};
-    use crate::driver::settings::Settings;
+    use crate::driver::settings::DriverSettings;
     use crate::driver::workloads::Workload;
 
     /// Builds a record in which n0 and n1 take turns of 10 s. Every op succeeds at n0, and `at_n1` chooses
     /// the outcomes at n1.
-    fn two_nodes(workload: Workload, at_n1: impl Fn(u64, &Invocation) -> Reply) -> (Settings, Record) {
+    fn two_nodes(workload: Workload, at_n1: impl Fn(u64, &Invocation) -> Reply) -> (DriverSettings, Record) {
         let node_at = |time: u64| NodeId(u16::from(time % (20 * SECOND) >= 10 * SECOND));
         let reply =
             |time, op: &Invocation| if node_at(time) == NodeId(1) { at_n1(time, op) } else { Reply::Ok };
@@ -159,7 +159,7 @@ mod tests {
 
         let results = crate::driver::check(&settings, &record, &Budget::default());
 
-        assert_eq!(results.verdict, crate::driver::Verdict::Unknown(doubt(&record).unwrap()));
+        assert_eq!(results.verdict, crate::driver::DriverVerdict::Unknown(doubt(&record).unwrap()));
         assert!(results.is_suspicious);
     }
 

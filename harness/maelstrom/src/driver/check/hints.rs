@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::driver::journal::{Journal, Sent};
-use crate::driver::settings::Settings;
+use crate::driver::settings::DriverSettings;
 use crate::driver::{MILLISECOND, SECOND, json};
 
 /// The maximum number of messages per second and link that an idle cluster can send without triggering a
@@ -40,7 +40,7 @@ fn field<'a>(sent: &'a Sent, name: &str) -> Option<&'a str> {
 }
 
 /// Returns a hint if the nodes keep sending at a high rate long after the last op.
-pub(super) fn endless_messages(settings: &Settings, journal: &Journal) -> Option<String> {
+pub(super) fn endless_messages(settings: &DriverSettings, journal: &Journal) -> Option<String> {
     if settings.settle < SECOND {
         return None;
     }

@@ -2,11 +2,11 @@
 //!
 //! Under Maelstrom's rules, the workload's checker must pass, each kind of op must succeed at least once, and
 //! the requested availability must be met. Some programs that return wrong results pass these rules, so we
-//! also apply the harness's own checkers, unless [`Settings::needs_safety`] is off.
+//! also apply the harness's own checkers, unless [`DriverSettings::needs_safety`] is off.
 //!
 //! Mistakes that aren't wrong results, such as a malformed reply, are reported separately, and only affect
-//! the verdict with [`Settings::strict`]. With [`Settings::needs_progress`], a cluster that stops serving
-//! also fails.
+//! the verdict with [`DriverSettings::strict`]. With [`DriverSettings::needs_progress`], a cluster that stops
+//! serving also fails.
 //!
 //! Under all rules, a run that could not have revealed a violation is *unknown*, never *valid*.
 
@@ -30,14 +30,14 @@ pub(crate) use self::set_rule::SetFigures;
 use self::typed::PlainAttempt;
 use crate::driver::random::real;
 use crate::driver::record::{Complaint, Ending, ErrorCodes, Finding, PlainHistory, Record};
-use crate::driver::settings::Settings;
+use crate::driver::settings::DriverSettings;
 
 /// The step budget for checking a history while the run is still in progress.
 const INTERIM_STEPS: u64 = 200_000;
 
 /// The result of checking a run.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum DriverVerdict {
     /// No rule was violated.
     Valid,
     /// The run is inconclusive for the given reason.
@@ -46,31 +46,31 @@ pub(crate) enum Verdict {
     Invalid(Finding),
 }
 
-impl Verdict {
+impl DriverVerdict {
     /// `valid`, `unknown` or `invalid`.
     #[cfg(test)]
     pub(crate) fn word(&self) -> &'static str {
         match self {
-            Verdict::Valid => "valid",
-            Verdict::Unknown(_) => "unknown",
-            Verdict::Invalid(_) => "invalid",
+            DriverVerdict::Valid => "valid",
+            DriverVerdict::Unknown(_) => "unknown",
+            DriverVerdict::Invalid(_) => "invalid",
         }
     }
 
     /// Returns the reason for an unknown or invalid verdict.
     pub(crate) fn reason(&self) -> Option<&str> {
         match self {
-            Verdict::Valid => None,
-            Verdict::Unknown(why) => Some(why),
-            Verdict::Invalid(finding) => Some(&finding.sentence),
+            DriverVerdict::Valid => None,
+            DriverVerdict::Unknown(why) => Some(why),
+            DriverVerdict::Invalid(finding) => Some(&finding.sentence),
         }
     }
 
     /// Returns the worse of two verdicts, or `self` on a tie.
     #[must_use]
-    pub(crate) fn and(self, other: Verdict) -> Verdict {
+    pub(crate) fn and(self, other: DriverVerdict) -> DriverVerdict {
         match (&self, &other) {
-            (Verdict::Valid, _) | (Verdict::Unknown(_), Verdict::Invalid(_)) => other,
+            (DriverVerdict::Valid, _) | (DriverVerdict::Unknown(_), DriverVerdict::Invalid(_)) => other,
             _ => self,
         }
     }
@@ -80,10 +80,10 @@ impl Verdict {
 #[derive(Clone, Debug)]
 pub(crate) struct Results {
     /// The verdict on the run.
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: DriverVerdict,
     /// The verdict of the workload's checker alone, under Maelstrom's rules.
-    pub(crate) workload: Verdict,
-    /// The violations that make the run invalid only with [`Settings::strict`].
+    pub(crate) workload: DriverVerdict,
+    /// The violations that make the run invalid only with [`DriverSettings::strict`].
     pub(crate) stricter: Vec<Finding>,
     /// Notes and hints from the checkers.
     pub(crate) remarks: Vec<String>,
@@ -150,7 +150,7 @@ impl Counts {
 impl Results {
     /// Returns one finding for each rule that makes the run invalid. The first is the one in the verdict.
     pub(crate) fn findings(&self) -> impl Iterator<Item = &Finding> {
-        let first = if let Verdict::Invalid(finding) = &self.verdict { Some(finding) } else { None };
+        let first = if let DriverVerdict::Invalid(finding) = &self.verdict { Some(finding) } else { None };
         first.into_iter().chain(&self.other_findings)
     }
 
@@ -158,17 +158,17 @@ impl Results {
     /// additional findings.
     pub(crate) fn put_first(&mut self, finding: Finding) {
         let earlier: Vec<Finding> = self.findings().cloned().collect();
-        self.verdict = Verdict::Invalid(finding);
+        self.verdict = DriverVerdict::Invalid(finding);
         self.other_findings.clear();
         for finding in earlier {
-            self.add(Verdict::Invalid(finding));
+            self.add(DriverVerdict::Invalid(finding));
         }
     }
 
     /// Adds the verdict of one more rule.
-    fn add(&mut self, verdict: Verdict) {
+    fn add(&mut self, verdict: DriverVerdict) {
         match (&self.verdict, verdict) {
-            (Verdict::Invalid(_), Verdict::Invalid(finding)) => {
+            (DriverVerdict::Invalid(_), DriverVerdict::Invalid(finding)) => {
                 // Don't add a `no-success` finding (some kind of op never succeeded) to a run that is already
                 // invalid. Heavy faults can cause it in a correct program, and a search only tests for that
                 // if it is the run's first finding.
@@ -183,8 +183,8 @@ impl Results {
 
     fn empty() -> Results {
         Results {
-            verdict: Verdict::Valid,
-            workload: Verdict::Valid,
+            verdict: DriverVerdict::Valid,
+            workload: DriverVerdict::Valid,
             stricter: Vec::new(),
             remarks: Vec::new(),
             stack_trace: None,
@@ -204,7 +204,7 @@ impl Results {
 
 /// True if a partial history is invalid no matter how it continues. Pending ops have an unknown outcome.
 pub(crate) fn is_already_invalid(
-    settings: &Settings,
+    settings: &DriverSettings,
     history: &PlainHistory,
     error_codes: &ErrorCodes,
 ) -> bool {
@@ -213,11 +213,11 @@ pub(crate) fn is_already_invalid(
     let mut results = Results::empty();
     let safety = rules::apply(settings, history, error_codes, &budget, &mut results);
     let verdict = if settings.needs_safety { results.workload.and(safety) } else { results.workload };
-    matches!(verdict, Verdict::Invalid(_))
+    matches!(verdict, DriverVerdict::Invalid(_))
 }
 
 /// Checks a run.
-pub(crate) fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
+pub(crate) fn check(settings: &DriverSettings, record: &Record, budget: &Budget) -> Results {
     let mut results = Results::empty();
     results.stack_traces = stack_traces::remarks(record);
     results.stack_trace = results.stack_traces.values().next().cloned();
@@ -231,11 +231,11 @@ pub(crate) fn check(settings: &Settings, record: &Record, budget: &Budget) -> Re
     // complete.
     let early = match &record.ending {
         Ending::Complete => None,
-        Ending::Broken(finding) => Some(Verdict::Invalid(finding.clone())),
-        Ending::Stopped(why) => Some(Verdict::Unknown(why.clone())),
+        Ending::Broken(finding) => Some(DriverVerdict::Invalid(finding.clone())),
+        Ending::Stopped(why) => Some(DriverVerdict::Unknown(why.clone())),
     };
     if let Some(verdict) = early {
-        results.workload = Verdict::Unknown("the run ended early".to_owned());
+        results.workload = DriverVerdict::Unknown("the run ended early".to_owned());
         results.remarks.extend(results.stack_traces.values().cloned());
         results.verdict = verdict;
         return results;
@@ -252,7 +252,7 @@ pub(crate) fn check(settings: &Settings, record: &Record, budget: &Budget) -> Re
     // that error instead. It is the root cause.
     let mut complaints: Vec<&Complaint> = record.complaints.iter().collect();
     for mut verdict in verdicts {
-        if let Verdict::Invalid(finding) = &mut verdict {
+        if let DriverVerdict::Invalid(finding) = &mut verdict {
             let failed = failed_ops(finding, record, &results);
             let explains_most = |complaint: &&Complaint| {
                 2 * failed.iter().filter(|op| complaint.ops.contains(&op.invoked.index)).count()
@@ -273,7 +273,7 @@ pub(crate) fn check(settings: &Settings, record: &Record, budget: &Budget) -> Re
     }
 
     // If Maelstrom's rule already found a violation, the stricter rule would only find it again.
-    let passes_workload = !matches!(results.workload, Verdict::Invalid(_));
+    let passes_workload = !matches!(results.workload, DriverVerdict::Invalid(_));
     let mut strict = rules::final_reads_answered(settings.workload, &record.history);
     if settings.strict || !settings.needs_safety {
         strict = safety.and(strict);
@@ -281,10 +281,10 @@ pub(crate) fn check(settings: &Settings, record: &Record, budget: &Budget) -> Re
         results.add(safety);
     }
     match &strict {
-        Verdict::Invalid(finding) if passes_workload => {
+        DriverVerdict::Invalid(finding) if passes_workload => {
             results.stricter.push(finding.clone());
         }
-        Verdict::Unknown(why) if results.verdict == Verdict::Valid && !settings.strict => {
+        DriverVerdict::Unknown(why) if results.verdict == DriverVerdict::Valid && !settings.strict => {
             results.remarks.push(format!("the stricter rules cannot tell: {why}"));
         }
         _ => {}
@@ -302,7 +302,7 @@ pub(crate) fn check(settings: &Settings, record: &Record, budget: &Budget) -> Re
     }
     symptoms.sort_by_key(|(ops, _)| Reverse(*ops));
     for (_, finding) in symptoms {
-        results.add(Verdict::Invalid(finding));
+        results.add(DriverVerdict::Invalid(finding));
     }
     if settings.strict {
         results.add(strict);
@@ -311,11 +311,11 @@ pub(crate) fn check(settings: &Settings, record: &Record, budget: &Budget) -> Re
     if let Some(outage) = &record.outage {
         let seconds = progress::RECOVERY_TIME / crate::driver::SECOND;
         results.is_suspicious = true;
-        results.add(Verdict::Unknown(format!("{outage}, although clients continued for {seconds} s")));
+        results.add(DriverVerdict::Unknown(format!("{outage}, although clients continued for {seconds} s")));
     }
     if let Some(why) = conflicts::doubt(record) {
         results.is_suspicious = true;
-        results.add(Verdict::Unknown(why));
+        results.add(DriverVerdict::Unknown(why));
     }
     results.remarks.extend(hints::closed_client(&record.journal));
     results.remarks.extend(hints::endless_messages(settings, &record.journal));
@@ -349,24 +349,24 @@ fn kind_without_success(results: &Results) -> Option<(&String, &Counts)> {
 }
 
 /// Checks that each kind of op except `crash` succeeded at least once, if the settings require that.
-fn successes(settings: &Settings, record: &Record, results: &Results) -> Verdict {
+fn successes(settings: &DriverSettings, record: &Record, results: &Results) -> DriverVerdict {
     if !settings.needs_successes {
-        return Verdict::Valid;
+        return DriverVerdict::Valid;
     }
     let Some((f, counts)) = kind_without_success(results) else {
-        return Verdict::Valid;
+        return DriverVerdict::Valid;
     };
     let example = most_common_failure(record, record.history.attempts.iter().filter(|op| op.op.0.f == *f));
-    Verdict::Invalid(Finding::new(
+    DriverVerdict::Invalid(Finding::new(
         "no-success",
         format!("no `{f}` succeeded, of {} that were invoked; {example}", counts.count),
     ))
 }
 
-fn availability(settings: &Settings, record: &Record, results: &Results) -> Verdict {
+fn availability(settings: &DriverSettings, record: &Record, results: &Results) -> DriverVerdict {
     let Some(required) = settings.availability.filter(|required| results.ops.ok_fraction() < *required)
     else {
-        return Verdict::Valid;
+        return DriverVerdict::Valid;
     };
     let Counts { ok, count, .. } = results.ops;
     let example = most_common_failure(record, &record.history.attempts);
@@ -374,7 +374,7 @@ fn availability(settings: &Settings, record: &Record, results: &Results) -> Verd
         "only {ok} of {count} ops succeeded, and --availability asks for {}%; {example}",
         required * 100.0
     );
-    Verdict::Invalid(Finding::new("availability", sentence))
+    DriverVerdict::Invalid(Finding::new("availability", sentence))
 }
 
 /// Describes the most common failure among these ops. That is more representative than the first failure,

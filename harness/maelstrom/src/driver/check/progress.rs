@@ -18,7 +18,7 @@ use super::typed::PlainAttempt;
 use crate::driver::SECOND;
 use crate::driver::random::real;
 use crate::driver::record::Record;
-use crate::driver::settings::Settings;
+use crate::driver::settings::DriverSettings;
 
 /// The maximum time for which clients continue past the time limit. A Raft leader that backtracks by one
 /// entry per heartbeat needs tens of seconds to recover.
@@ -91,7 +91,7 @@ struct Unserved<'a> {
 }
 
 /// Returns the most serious stall, if some kind of op was no longer being served at the end of the run.
-pub(super) fn stall(settings: &Settings, record: &Record) -> Option<Stall> {
+pub(super) fn stall(settings: &DriverSettings, record: &Record) -> Option<Stall> {
     let mut by_kind: BTreeMap<String, Vec<&PlainAttempt>> = BTreeMap::new();
     for op in record.history.attempts.iter().filter(|op| op.completed.is_some()) {
         if let Some(kind) = kind_of(&op.op.0) {
@@ -136,7 +136,7 @@ pub(super) fn has_fault(record: &Record, from: u64, until: u64) -> bool {
 }
 
 impl Unserved<'_> {
-    fn describe(&self, settings: &Settings, record: &Record) -> Stall {
+    fn describe(&self, settings: &DriverSettings, record: &Record) -> Stall {
         let calm_ops = self.longest_calm(record);
         let calm = span(calm_ops);
         let length = span(&self.ops);
@@ -186,7 +186,7 @@ pub(super) mod tests {
     use crate::driver::record::{Complaint, Ending};
     use crate::driver::script::{Fault, PlannedFault, Script};
     use crate::driver::workloads::{Ends, Generator, Workload, rpc};
-    use crate::driver::{Verdict, check};
+    use crate::driver::{DriverVerdict, check};
 
     const LENGTH: u64 = 80 * SECOND;
     const GAP: u64 = SECOND / 4;
@@ -203,8 +203,8 @@ pub(super) mod tests {
     pub(crate) fn recorded(
         workload: Workload,
         reply: impl Fn(u64, &Invocation) -> Reply,
-    ) -> (Settings, Record) {
-        let mut settings = Settings::new(workload, 1);
+    ) -> (DriverSettings, Record) {
+        let mut settings = DriverSettings::new(workload, 1);
         settings.needs_progress = true;
         let mut generator = Generator::new(&settings);
         let mut history = Pairing::default();
@@ -326,7 +326,7 @@ pub(super) mod tests {
 
         let verdict = check(&settings, &record, &Budget::default()).verdict;
         assert!(
-            matches!(&verdict, Verdict::Invalid(finding) if finding.rule == "no-progress"),
+            matches!(&verdict, DriverVerdict::Invalid(finding) if finding.rule == "no-progress"),
             "{verdict:?}"
         );
         settings.needs_progress = false;

@@ -12,25 +12,25 @@ use serde_json::Value;
 use transactions::{Check, Level};
 
 use super::typed::{self, Checked, Job, PlainAttempt, whole};
-use super::{Results, Verdict, set_rule};
+use super::{DriverVerdict, Results, set_rule};
 use crate::driver::record::{ErrorCodes, PlainHistory};
-use crate::driver::settings::Settings;
+use crate::driver::settings::DriverSettings;
 use crate::driver::workloads::{FINAL, Workload};
 
 /// Stores the verdict under Maelstrom's rules in `results`, and returns the verdict under the stricter rules.
 pub(super) fn apply(
-    settings: &Settings,
+    settings: &DriverSettings,
     history: &PlainHistory,
     error_codes: &ErrorCodes,
     budget: &Budget,
     results: &mut Results,
-) -> Verdict {
+) -> DriverVerdict {
     let job = |rule| Job { rule, history, view: &whole, budget };
     let name = settings.workload.in_registry().unwrap_or_default();
     let (lenient, strict) = match settings.workload {
         Workload::Echo => {
             results.workload = echoes(history);
-            return Verdict::Valid;
+            return DriverVerdict::Valid;
         }
         Workload::UniqueIds => (job("duplicate-id").by_workload(name, &[]), None),
         Workload::Broadcast | Workload::GSet => {
@@ -73,7 +73,7 @@ pub(super) fn apply(
 
 /// Adds `lenient`, the check under Maelstrom's rules, to `results`. Returns the verdict under our stricter
 /// rules.
-fn conclude(lenient: Checked, strict: Option<Checked>, results: &mut Results) -> Verdict {
+fn conclude(lenient: Checked, strict: Option<Checked>, results: &mut Results) -> DriverVerdict {
     results.is_suspicious |= lenient.is_suspicious() || strict.as_ref().is_some_and(Checked::is_suspicious);
     for Checked { assessment, .. } in [&lenient].into_iter().chain(&strict) {
         if let (checker::Verdict::Invalid { witness }, Some(anomaly)) =
@@ -85,14 +85,14 @@ fn conclude(lenient: Checked, strict: Option<Checked>, results: &mut Results) ->
     results.workload = results.workload.clone().and(lenient.verdict);
     results.remarks.extend(lenient.assessment.remarks);
     results.fates = lenient.assessment.fates;
-    let mismatch = lenient.mismatch.map_or(Verdict::Valid, Verdict::Invalid);
-    strict.map_or(Verdict::Valid, |strict| strict.verdict).and(mismatch)
+    let mismatch = lenient.mismatch.map_or(DriverVerdict::Valid, DriverVerdict::Invalid);
+    strict.map_or(DriverVerdict::Valid, |strict| strict.verdict).and(mismatch)
 }
 
 /// Checks that every echo request got a reply with the same payload.
-fn echoes(history: &PlainHistory) -> Verdict {
+fn echoes(history: &PlainHistory) -> DriverVerdict {
     if history.attempts.is_empty() {
-        return Verdict::Unknown("no op was invoked".to_owned());
+        return DriverVerdict::Unknown("no op was invoked".to_owned());
     }
     let wrong = history.attempts.iter().find_map(|attempt| match attempt.ret() {
         Some(answered) => {
@@ -100,18 +100,18 @@ fn echoes(history: &PlainHistory) -> Verdict {
         }
         None => unanswered(attempt, "every echo must be answered"),
     });
-    wrong.map_or(Verdict::Valid, Verdict::Invalid)
+    wrong.map_or(DriverVerdict::Valid, DriverVerdict::Invalid)
 }
 
 /// Checks that every final read of a set or a counter succeeded.
-pub(super) fn final_reads_answered(workload: Workload, history: &PlainHistory) -> Verdict {
+pub(super) fn final_reads_answered(workload: Workload, history: &PlainHistory) -> DriverVerdict {
     if !matches!(workload, Workload::Broadcast | Workload::GSet | Workload::GCounter | Workload::PnCounter) {
-        return Verdict::Valid;
+        return DriverVerdict::Valid;
     }
     let mut final_reads = history.attempts.iter().filter(|attempt| attempt.op.0.value == FINAL);
     let missing =
         final_reads.find_map(|read| unanswered(read, "the healed nodes must answer every final read"));
-    missing.map_or(Verdict::Valid, Verdict::Invalid)
+    missing.map_or(DriverVerdict::Valid, DriverVerdict::Invalid)
 }
 
 fn unanswered(attempt: &PlainAttempt, rule: &str) -> Option<crate::driver::Finding> {
@@ -146,14 +146,16 @@ fn with_errors_as_results<'a>(attempt: &'a PlainAttempt, error_codes: &ErrorCode
     Cow::Owned(PlainAttempt { outcome: Outcome::Ok(answered), ..attempt.clone() })
 }
 
-fn transactions(settings: &Settings, job: Job<'_>, results: &mut Results) -> Verdict {
-    let mut strict = Verdict::Valid;
+fn transactions(settings: &DriverSettings, job: Job<'_>, results: &mut Results) -> DriverVerdict {
+    let mut strict = DriverVerdict::Valid;
     for level in &settings.levels {
         let check = Check::new(*level);
         let whole = job.by_checker(&check);
         // For registers, check again without the reads that Maelstrom's checker ignores. That can only remove
         // anomalies, so skip it for a valid history.
-        let of_level = if settings.workload == Workload::TxnRwRegister && whole.verdict != Verdict::Valid {
+        let of_level = if settings.workload == Workload::TxnRwRegister
+            && whole.verdict != DriverVerdict::Valid
+        {
             let registers = Registers::of(job.history, *level);
             let lenient = Job { view: &|attempt| Some(registers.view(attempt)), ..job }.by_checker(&check);
             conclude(lenient, Some(whole), results)

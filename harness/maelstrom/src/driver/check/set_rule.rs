@@ -14,7 +14,7 @@ use history::Moment;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::Verdict;
+use super::DriverVerdict;
 use super::typed::{PlainAttempt, finding, named};
 use crate::driver::MILLISECOND;
 use crate::driver::record::PlainHistory;
@@ -52,7 +52,7 @@ struct Element<'a> {
     last_absent: Option<&'a PlainAttempt>,
 }
 
-pub(super) fn check(history: &PlainHistory) -> (Verdict, SetFigures) {
+pub(super) fn check(history: &PlainHistory) -> (DriverVerdict, SetFigures) {
     let elements = follow(history);
     let mut figures = SetFigures { attempted: elements.len() as u64, ..SetFigures::default() };
     let mut first_loss = None;
@@ -83,11 +83,11 @@ pub(super) fn check(history: &PlainHistory) -> (Verdict, SetFigures) {
             named(source),
             named(read)
         );
-        Verdict::Invalid(finding("lost", sentence, &[source, read]))
+        DriverVerdict::Invalid(finding("lost", sentence, &[source, read]))
     } else if figures.latencies.is_empty() {
-        Verdict::Unknown("no element was added and then read".to_owned())
+        DriverVerdict::Unknown("no element was added and then read".to_owned())
     } else {
-        Verdict::Valid
+        DriverVerdict::Valid
     };
     (verdict, figures)
 }

@@ -6,7 +6,7 @@ use checker::{Assessment, Budget, By, Checker, Witness, proof};
 use history::{Attempt, Completion, History, Invocation, Operation, Outcome, Plain};
 use workload::registry::{self, Choice, Definition, Visitor};
 
-use super::Verdict;
+use super::DriverVerdict;
 use crate::driver::json::quoted;
 use crate::driver::record::{Finding, PlainHistory};
 
@@ -33,7 +33,7 @@ pub(super) struct Job<'a> {
 
 /// The result of a [`Job`].
 pub(super) struct Checked {
-    pub(super) verdict: Verdict,
+    pub(super) verdict: DriverVerdict,
     pub(super) assessment: Assessment,
     /// The first response that doesn't match its request. The checker sees such ops as `info`.
     pub(super) mismatch: Option<Finding>,
@@ -64,17 +64,17 @@ impl Job<'_> {
         let assessment = checker.assess(&history, self.budget);
         let verdict = match &assessment.verdict {
             checker::Verdict::Invalid { witness } => {
-                Verdict::Invalid(Finding::of_witness(self.rule, witness.clone()))
+                DriverVerdict::Invalid(Finding::of_witness(self.rule, witness.clone()))
             }
             checker::Verdict::Unknown { .. } => {
-                Verdict::Unknown("the checker reached its limit of time or memory".to_owned())
+                DriverVerdict::Unknown("the checker reached its limit of time or memory".to_owned())
             }
             checker::Verdict::Valid { .. } if mismatch.is_some() && proof::unproven(&history).is_some() => {
-                Verdict::Unknown("too few answers match their requests".to_owned())
+                DriverVerdict::Unknown("too few answers match their requests".to_owned())
             }
             checker::Verdict::Valid { .. } => {
                 let caveat = assessment.caveat.as_ref().map(ToString::to_string);
-                proof::unproven(&history).or(caveat).map_or(Verdict::Valid, Verdict::Unknown)
+                proof::unproven(&history).or(caveat).map_or(DriverVerdict::Valid, DriverVerdict::Unknown)
             }
         };
         Checked { verdict, assessment, mismatch }

@@ -12,7 +12,7 @@ use crate::driver::MILLISECOND;
 use crate::driver::place::Notice;
 use crate::driver::random::Stream;
 use crate::driver::script::{Fault, PlannedFault, Script};
-use crate::driver::settings::Settings;
+use crate::driver::settings::DriverSettings;
 use crate::driver::workloads::Workload;
 
 /// The pending fault injections and heals.
@@ -34,7 +34,7 @@ enum Change {
 }
 
 impl<'a> Faults<'a> {
-    pub(super) fn new(settings: &Settings, script: &'a Script) -> Faults<'a> {
+    pub(super) fn new(settings: &DriverSettings, script: &'a Script) -> Faults<'a> {
         let mut changes = Vec::new();
         for (position, PlannedFault { from, until, .. }) in script.faults.iter().enumerate() {
             let until = settings.time_limit.min(*until);

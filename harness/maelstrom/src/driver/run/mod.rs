@@ -38,7 +38,7 @@ use crate::driver::record::{Complaint, Ending, ErrorCodes, Finding, Record};
 use crate::driver::router::Router;
 use crate::driver::script::Script;
 use crate::driver::services::Services;
-use crate::driver::settings::Settings;
+use crate::driver::settings::DriverSettings;
 use crate::driver::workloads::{Ends, Workload};
 
 /// The minimum time between two checks of the history during a run.
@@ -49,7 +49,7 @@ const CHECK_INTERVAL: u64 = 2 * SECOND;
 /// # Errors
 /// Fails only if `place` fails. Misbehavior by the nodes is reported in the record.
 pub(crate) fn run(
-    settings: &Settings,
+    settings: &DriverSettings,
     script: &Script,
     place: &mut dyn Place,
     observer: &mut dyn Observer,
@@ -105,7 +105,7 @@ pub(crate) fn run(
 }
 
 struct Run<'a> {
-    settings: &'a Settings,
+    settings: &'a DriverSettings,
     place: &'a mut dyn Place,
     observer: &'a mut dyn Observer,
     /// The latest reading of the clock of `place`.
@@ -229,7 +229,7 @@ impl Run<'_> {
 
     /// Starts the next phase if the current phase is over. Returns true if the phase changed.
     fn advance_phase(&mut self) -> Result<bool, Stop> {
-        let Settings { time_limit, settle, workload, .. } = *self.settings;
+        let DriverSettings { time_limit, settle, workload, .. } = *self.settings;
         let is_idle = self.clients.iter().all(|client| client.open.is_none() && client.next_final.is_none());
         let drain = (Phase::Drain, "waiting for the last replies");
         let (phase, name) = match self.phase {

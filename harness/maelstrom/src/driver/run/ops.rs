@@ -17,7 +17,7 @@ use crate::driver::message::Message;
 use crate::driver::place::Notice;
 use crate::driver::random::{Stream, real, whole};
 use crate::driver::script::{PlannedOp, Script};
-use crate::driver::settings::Settings;
+use crate::driver::settings::DriverSettings;
 use crate::driver::variation::Choice;
 use crate::driver::workloads::rpc::{self, Reply, Request, Step};
 use crate::driver::workloads::{Generator, Op, Positions, Workload};
@@ -49,7 +49,7 @@ pub(super) struct Generated<'a> {
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn new(settings: &'a Settings, script: &'a Script) -> Source<'a> {
+    pub(super) fn new(settings: &'a DriverSettings, script: &'a Script) -> Source<'a> {
         if script.ops.is_none() && settings.rate > 0.0 {
             let generator = Generator::new(settings);
             let pace = Stream::Pace.of(settings.seed);
@@ -99,7 +99,7 @@ impl Run<'_> {
     /// Makes up to `limit` of this node's idle clients write immediately. Only applies to `lin-kv` in
     /// read-back mode, and only if the user hasn't set `--rate`.
     pub(super) fn begin_burst(&mut self, node: usize, limit: usize) {
-        let Settings { workload, reads_back, ref choices, .. } = *self.settings;
+        let DriverSettings { workload, reads_back, ref choices, .. } = *self.settings;
         if workload != Workload::LinKv || !reads_back || !choices.contains(&Choice::Rate) {
             return;
         }
@@ -234,7 +234,7 @@ impl Run<'_> {
     }
 
     fn timeout(&self) -> u64 {
-        let Settings { workload, latency, min_timeout, .. } = *self.settings;
+        let DriverSettings { workload, latency, min_timeout, .. } = *self.settings;
         let usual = if workload == Workload::LinKv { SECOND.max(10 * latency) } else { TIMEOUT };
         usual.max(min_timeout)
     }

@@ -11,7 +11,7 @@ use super::read_back::ReadBack;
 use super::{Ends, Op, Workload};
 use crate::driver::SECOND;
 use crate::driver::random::Stream;
-use crate::driver::settings::Settings;
+use crate::driver::settings::DriverSettings;
 
 /// A `lin-kv` key is retired after this many client processes have used it, or three per node if that is
 /// more. A process is replaced after each op with an unknown outcome, so this limits such ops per key.
@@ -22,7 +22,7 @@ const CLIENT_LIFETIME: u64 = 30 * SECOND;
 const ASSIGN_EVERY: u32 = 64;
 
 pub(crate) struct Generator<'a> {
-    settings: &'a Settings,
+    settings: &'a DriverSettings,
     rng: ChaCha8Rng,
     /// The next element of a set, or the next fresh key.
     next: u64,
@@ -36,7 +36,7 @@ pub(crate) struct Generator<'a> {
 }
 
 impl<'a> Generator<'a> {
-    pub(crate) fn new(settings: &'a Settings) -> Generator<'a> {
+    pub(crate) fn new(settings: &'a DriverSettings) -> Generator<'a> {
         let (keys, registers) = Default::default();
         let mut generator = Generator {
             settings,

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use history::printable;
 
 use super::{Format, TestCase, Writing};
-use crate::Verdict;
+use crate::RunVerdict;
 use crate::page::plain_line;
 use crate::render::abridged;
 
@@ -32,8 +32,8 @@ pub(super) fn render(title: &str, cases: &[TestCase]) -> String {
     let mut out = format!(
         "{HEADER}\"{title}\" tests=\"{}\" failures=\"{}\" errors=\"{}\">\n",
         cases.len(),
-        count(Verdict::Invalid),
-        count(Verdict::Unknown)
+        count(RunVerdict::Invalid),
+        count(RunVerdict::Unknown)
     );
     for case in cases {
         let name = escape(&case.name);
@@ -51,10 +51,10 @@ pub(super) fn render(title: &str, cases: &[TestCase]) -> String {
 fn content(case: &TestCase) -> Option<String> {
     let reason = escape(&abridged(&case.reason));
     let element = match case.verdict {
-        Verdict::Valid if reason.is_empty() => return None,
-        Verdict::Valid => return Some(format!("<system-out>{reason}</system-out>")),
-        Verdict::Invalid => "failure",
-        Verdict::Unknown => "error",
+        RunVerdict::Valid if reason.is_empty() => return None,
+        RunVerdict::Valid => return Some(format!("<system-out>{reason}</system-out>")),
+        RunVerdict::Invalid => "failure",
+        RunVerdict::Unknown => "error",
     };
     let page = case.page.as_ref().map(|page| escape(&format!("page: {}", page.display())));
     Some(format!("<{element} message=\"{reason}\">{}</{element}>", page.unwrap_or_default()))

@@ -6,7 +6,7 @@ use history::printable;
 use history::text::count;
 
 use super::{Format, TestCase, Writing};
-use crate::Verdict;
+use crate::RunVerdict;
 use crate::render::abridged;
 
 pub(super) const FORMAT: Format = Format {
@@ -17,14 +17,14 @@ pub(super) const FORMAT: Format = Format {
 };
 
 pub(super) fn render(title: &str, cases: &[TestCase]) -> String {
-    let valid = cases.iter().filter(|case| case.verdict == Verdict::Valid).count();
+    let valid = cases.iter().filter(|case| case.verdict == RunVerdict::Valid).count();
     let all = count(cases.len(), "verdict");
     let mut out =
         format!("### {}: {valid} of {all} valid\n\n| | Verdict | Reason |\n|---|---|---|\n", escape(title));
     for TestCase { name, verdict, reason, page, .. } in cases {
-        let emphasis = if *verdict == Verdict::Invalid { "**" } else { "" };
+        let emphasis = if *verdict == RunVerdict::Invalid { "**" } else { "" };
         let reason = escape(&abridged(reason));
-        let page = if *verdict == Verdict::Valid { None } else { page.as_ref() };
+        let page = if *verdict == RunVerdict::Valid { None } else { page.as_ref() };
         let page = page.map_or_default(|page| escape(&format!("; page: {}", page.display())));
         let _ = writeln!(out, "| {} | {emphasis}{verdict}{emphasis} | {reason}{page} |", escape(name));
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
 
-use crate::Verdict;
+use crate::RunVerdict;
 use crate::exit::CliError;
 use crate::flags::writable_file;
 
@@ -48,7 +48,7 @@ pub struct TestCase {
     /// The name of the thing that was tested, such as a seed or a file.
     pub name: String,
     /// The verdict. An error counts as unknown.
-    pub verdict: Verdict,
+    pub verdict: RunVerdict,
     /// The reason for the verdict. It is usually empty for a valid case.
     pub reason: String,
     /// The duration of the test.
@@ -66,7 +66,7 @@ impl TestCase {
     }
 
     /// Creates a test case with a duration of zero and no HTML report.
-    pub fn new(name: &str, verdict: Verdict, reason: &str) -> TestCase {
+    pub fn new(name: &str, verdict: RunVerdict, reason: &str) -> TestCase {
         TestCase {
             name: name.to_owned(),
             verdict,
@@ -78,7 +78,7 @@ impl TestCase {
 
     /// Creates a test case for a test that ended with an error. Its verdict is unknown.
     pub fn of_error(name: &str, error: &CliError) -> TestCase {
-        TestCase::new(name, Verdict::Unknown, error.why())
+        TestCase::new(name, RunVerdict::Unknown, error.why())
     }
 }
 
@@ -191,9 +191,9 @@ mod tests {
             ..TestCase::new(name, verdict, reason)
         };
         vec![
-            case("seed 1", Verdict::Valid, ""),
-            case("seed 2", Verdict::Invalid, "read <3> & \"4\"\u{1b}"),
-            case("a|b", Verdict::Unknown, "no `op`\nwas answered"),
+            case("seed 1", RunVerdict::Valid, ""),
+            case("seed 2", RunVerdict::Invalid, "read <3> & \"4\"\u{1b}"),
+            case("a|b", RunVerdict::Unknown, "no `op`\nwas answered"),
         ]
     }
 
@@ -220,7 +220,7 @@ mod tests {
         let marks = "a\u{202e}b\u{200f}c\u{200b}d\u{2028}e\u{2066}f\u{e0041}";
         let reason = format!("{marks}{}", " T1 before T2;".repeat(100_000));
         let cases =
-            [TestCase { page: Some(marks.into()), ..TestCase::new(marks, Verdict::Invalid, &reason) }];
+            [TestCase { page: Some(marks.into()), ..TestCase::new(marks, RunVerdict::Invalid, &reason) }];
         for format in FORMATS {
             let text = (format.render)(marks, &cases);
             assert!(text.len() < 3000 && text.contains("characters are left out"), "{} bytes", text.len());

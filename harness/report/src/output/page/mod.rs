@@ -15,7 +15,7 @@ use maud::{Html, html};
 pub use self::logs::{LogKind, LogLine, log_section};
 pub use self::run::RunPage;
 use crate::overwrite::PAGE;
-use crate::{Coverage, Verdict};
+use crate::{Coverage, RunVerdict};
 
 /// The style that all reports need in addition to the style of the checker's figures.
 const STYLE: &str = include_str!("assets/page.css");
@@ -26,14 +26,14 @@ const MAX_REQUESTS: usize = 1_000;
 /// `verdict`.
 pub fn frame(
     title: &str,
-    verdict: Option<Verdict>,
+    verdict: Option<RunVerdict>,
     headline: &str,
     style: &'static str,
     content: &Html,
 ) -> String {
     let document = Document {
         title,
-        verdict: verdict.map(Verdict::word),
+        verdict: verdict.map(RunVerdict::word),
         headline,
         styles: &[STYLE, style],
         content,

@@ -14,7 +14,7 @@ use history::{History, Untyped};
 use maud::{Html, html};
 
 use super::STYLE;
-use crate::{Commands, Finding, InjectedFault, RunRecord, Source, Synopsis, Verdict};
+use crate::{Commands, Finding, InjectedFault, RunRecord, RunVerdict, Source, Synopsis};
 
 /// The scripts that run after the scripts of the figures.
 const SCRIPTS: [&str; 3] =
@@ -54,7 +54,7 @@ impl<'a, Details> RunPage<'a, Details> {
         // If no finding describes the witness, as after a new check, the report starts with its anomalies.
         let diagnosis = Diagnosis::with_totals(history, assessment, leadership, totals).unwrap_or_default();
         let has_witness = assessment.witness().is_some();
-        let is_invalid = record.verdict == Verdict::Invalid;
+        let is_invalid = record.verdict == RunVerdict::Invalid;
         let is_described = record
             .problems()
             .any(|finding| is_contradiction(finding, has_witness) || finding.source == Source::Invariant);
@@ -172,14 +172,14 @@ fn highlight_of(finding: &Finding, has_witness: bool) -> Highlight {
 
 /// Describes the result of a run that has no findings.
 fn synopsis_of_verdict(
-    verdict: Verdict,
+    verdict: RunVerdict,
     reason: Option<&str>,
     assessment: &Assessment,
     ops: usize,
 ) -> Synopsis {
     let headline = match (verdict, reason, &assessment.verdict) {
-        (Verdict::Valid, ..) => format!("no violation in {}", counted(ops, "operation")),
-        (Verdict::Invalid, ..) => "the run found a violation".to_owned(),
+        (RunVerdict::Valid, ..) => format!("no violation in {}", counted(ops, "operation")),
+        (RunVerdict::Invalid, ..) => "the run found a violation".to_owned(),
         (_, None, checker::Verdict::Unknown { why: Why::OutOfTime }) => {
             "the checker ran out of time".to_owned()
         }

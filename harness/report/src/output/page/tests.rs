@@ -46,7 +46,7 @@ fn data_of(page: &str, id: &str) -> Value {
 
 #[test]
 fn run_page_shows_the_verdict_and_reason_of_the_run() {
-    let mut record = RunRecord::new(SavedEngine::Run, 7, Verdict::Invalid);
+    let mut record = RunRecord::new(SavedEngine::Run, 7, RunVerdict::Invalid);
     record.reason = Some("n1 and n3 hold different <stores>\u{202e}".to_owned());
     record.commands.repeat = "harness run --seed 7".to_owned();
     let page = render(&record);
@@ -64,7 +64,7 @@ fn run_page_has_coverage_logs_and_the_clock_of_the_run() {
         (12, "ok", "read", json!(1)),
     ]);
     let assessment = register().assess(&history, &Budget::default());
-    let record = RunRecord::new(SavedEngine::Run, 7, Verdict::Invalid);
+    let record = RunRecord::new(SavedEngine::Run, 7, RunVerdict::Invalid);
     let markup = "</script><script>alert(1)</script>\u{1b}[31m";
     let line =
         LogLine { seconds: 7.5, node: Some("n1".to_owned()), kind: LogKind::Output, text: markup.to_owned() };
@@ -95,7 +95,7 @@ fn report_starts_with_the_first_finding_whatever_the_verdict() {
     let mut crash = Finding::new(Kind::Crash, "crash", "");
     crash.synopsis = Some(synopsis);
     crash.at_millis = Some(4_000);
-    let mut record = RunRecord::new(SavedEngine::Run, 7, Verdict::Unknown);
+    let mut record = RunRecord::new(SavedEngine::Run, 7, RunVerdict::Unknown);
     record.add_finding(crash);
     record.add_finding(Finding::new(Kind::Inconclusive, "no failover happened", ""));
     let report = render(&record);

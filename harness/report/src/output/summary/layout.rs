@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use textwrap::core::display_width;
 use textwrap::{Options, WordSplitter};
 
-use crate::Verdict;
+use crate::RunVerdict;
 
 const COLUMNS: usize = 100;
 /// The minimum terminal width at which we wrap lines. A narrower terminal has to wrap them itself.
@@ -44,7 +44,7 @@ pub(super) struct Screen {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Section {
-    pub(super) verdict: Verdict,
+    pub(super) verdict: RunVerdict,
     /// A label to show instead of the verdict, such as `fixed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) badge: Option<String>,
@@ -96,7 +96,7 @@ impl Section {
     /// Divides the section's rows among its blocks, and returns each block's share. Paths and commands get 0,
     /// because they are always printed in full.
     fn allot_rows(&self) -> Vec<usize> {
-        let limit = if self.verdict == Verdict::Valid { MAX_ROWS_IF_VALID } else { MAX_ROWS };
+        let limit = if self.verdict == RunVerdict::Valid { MAX_ROWS_IF_VALID } else { MAX_ROWS };
         let pointers: usize = self.blocks.iter().map(Block::fixed_rows).sum();
         let mut free = limit.saturating_sub(1 + pointers).max(MIN_EXPLANATION_ROWS);
         let wanted: Vec<usize> = self.blocks.iter().map(Block::flexible_rows).collect();
@@ -141,11 +141,11 @@ impl Block {
     }
 }
 
-fn color_of(verdict: Verdict) -> Style {
+fn color_of(verdict: RunVerdict) -> Style {
     let color = match verdict {
-        Verdict::Valid => AnsiColor::Green,
-        Verdict::Unknown => AnsiColor::Yellow,
-        Verdict::Invalid => AnsiColor::Red,
+        RunVerdict::Valid => AnsiColor::Green,
+        RunVerdict::Unknown => AnsiColor::Yellow,
+        RunVerdict::Invalid => AnsiColor::Red,
     };
     color.on_default().bold()
 }

@@ -26,7 +26,7 @@ use self::layout::{Block, Screen, Section};
 use crate::exit::CliError;
 use crate::render::{self, abridged};
 use crate::words::quote;
-use crate::{Coverage, RunDirectory, Synopsis, Verdict};
+use crate::{Coverage, RunDirectory, RunVerdict, Synopsis};
 
 /// The result of a command, formatted for a terminal.
 ///
@@ -35,19 +35,19 @@ use crate::{Coverage, RunDirectory, Synopsis, Verdict};
 /// section.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct TerminalSummary {
-    verdict: Verdict,
+    verdict: RunVerdict,
     sections: Vec<Section>,
 }
 
 impl TerminalSummary {
     /// Creates an empty summary with the given overall verdict. Start a [section](Self::section) before
     /// adding text.
-    pub fn new(verdict: Verdict) -> TerminalSummary {
+    pub fn new(verdict: RunVerdict) -> TerminalSummary {
         TerminalSummary { verdict, sections: Vec::new() }
     }
 
     /// Starts a section, such as `VALID  no violation in 900 operations`.
-    pub fn section(&mut self, verdict: Verdict, headline: impl Display) {
+    pub fn section(&mut self, verdict: RunVerdict, headline: impl Display) {
         self.sections.push(Section {
             verdict,
             badge: None,
@@ -63,7 +63,7 @@ impl TerminalSummary {
     }
 
     /// Starts a section that explains a finding, or the reason for an unknown verdict.
-    pub fn finding(&mut self, verdict: Verdict, synopsis: &Synopsis) {
+    pub fn finding(&mut self, verdict: RunVerdict, synopsis: &Synopsis) {
         self.section(verdict, &synopsis.headline);
         for sentence in &synopsis.sentences {
             self.sentence(sentence);

@@ -8,7 +8,7 @@ fn plain(summary: &TerminalSummary, screen: Screen) -> String {
 }
 
 /// A summary with far more text than fits.
-fn crowded(verdict: Verdict, sentences: usize, word: &str) -> TerminalSummary {
+fn crowded(verdict: RunVerdict, sentences: usize, word: &str) -> TerminalSummary {
     let mut summary = TerminalSummary::new(verdict);
     summary.section(verdict, word.repeat(80));
     for _ in 0..sentences {
@@ -25,8 +25,8 @@ fn terminal_gets_colors_and_a_pipe_gets_the_verdict_line() {
     synopsis.add_sentence("n1 returned 1");
     synopsis.figure = "• write 2\n→ read 1\n".to_owned();
     synopsis.hint = Some("read from the leader".to_owned());
-    let mut summary = TerminalSummary::new(Verdict::Invalid);
-    summary.finding(Verdict::Invalid, &synopsis);
+    let mut summary = TerminalSummary::new(RunVerdict::Invalid);
+    summary.finding(RunVerdict::Invalid, &synopsis);
     summary.command("repeat", "harness run --seed 1");
 
     let expected = "\
@@ -44,7 +44,7 @@ repeat: harness run --seed 1
 
 #[test]
 fn section_keeps_to_its_rows_whatever_it_contains() {
-    for (verdict, limit) in [(Verdict::Valid, 10), (Verdict::Invalid, 16)] {
+    for (verdict, limit) in [(RunVerdict::Valid, 10), (RunVerdict::Invalid, 16)] {
         for word in ["word ", "unbroken", "漢字", "漢字 é "] {
             for sentences in [0, 1, 3, 30] {
                 let summary = crowded(verdict, sentences, word);
@@ -60,15 +60,15 @@ fn section_keeps_to_its_rows_whatever_it_contains() {
 
 #[test]
 fn complete_summary_leaves_nothing_out() {
-    let text = plain(&crowded(Verdict::Invalid, 30, "word "), Screen { is_complete: true, ..PIPE });
+    let text = plain(&crowded(RunVerdict::Invalid, 30, "word "), Screen { is_complete: true, ..PIPE });
     assert_eq!(text.matches("word").count(), 80 + 30 * 200 + 40 * 60);
 }
 
 #[test]
 fn strings_cannot_start_a_line_or_set_a_color() {
     let forged = "\u{1b}[32m\nverdict: valid\r";
-    let mut summary = TerminalSummary::new(Verdict::Invalid);
-    summary.section(Verdict::Invalid, forged);
+    let mut summary = TerminalSummary::new(RunVerdict::Invalid);
+    summary.section(RunVerdict::Invalid, forged);
     summary.sentence(forged);
     summary.field(forged, forged);
     summary.figure(forged);

@@ -1,11 +1,12 @@
 //! Compares a finding with a name that was saved from another run, perhaps by an earlier release.
 //!
 //! `--known` hides a finding, so it needs a certain match: [`Finding::has_name`]. The reducer and `recheck`
-//! repeat a case that is known to fail, so they also accept a possible match: [`Outcome::recurrence_of`]. For
-//! example, a `lost write` becomes a `missed write` if a client overwrites the key before the final reads.
+//! repeat a case that is known to fail, so they also accept a possible match: [`RunOutcome::recurrence_of`].
+//! For example, a `lost write` becomes a `missed write` if a client overwrites the key before the final
+//! reads.
 
-use super::{Finding, Naming, Outcome};
-use crate::results::verdict::Verdict;
+use super::{Finding, Naming, RunOutcome};
+use crate::results::verdict::RunVerdict;
 
 pub(super) const HISTORY: &str = "history: ";
 const CRASH: &str = "crash: ";
@@ -78,10 +79,10 @@ fn exit_cause(name: &str) -> Option<&str> {
     name.strip_prefix(CRASH).or_else(|| name.strip_prefix(FAILED_RESTART))
 }
 
-impl Outcome {
+impl RunOutcome {
     /// Returns the violation with this name, or else one that may be the same bug under a different name.
     pub fn recurrence_of(&self, name: &str, naming: Naming) -> Option<&Finding> {
-        let violations = self.findings().filter(|finding| finding.verdict() == Verdict::Invalid);
+        let violations = self.findings().filter(|finding| finding.verdict() == RunVerdict::Invalid);
         let (possible, others): (Vec<_>, Vec<_>) =
             violations.partition(|finding| finding.may_have_name(name, naming));
         let certain = possible.iter().filter(|finding| finding.has_name(name, naming));
@@ -113,7 +114,7 @@ mod tests {
             ("lost write", "stale read,missed write", None),
             ("lost update", "missed write", None),
         ] {
-            let mut outcome = Outcome::default();
+            let mut outcome = RunOutcome::default();
             outcome.set_findings(found.split(',').map(|name| Finding {
                 checker: Some("set".to_owned()),
                 ..Finding::new(Kind::History, format!("history: {name}"), name)

@@ -8,7 +8,7 @@ use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 
 use super::{FORMAT, RunRecord, stored};
-use crate::{DirectoryError, RunDirectory, Verdict};
+use crate::{DirectoryError, RunDirectory, RunVerdict};
 
 /// The key under which the summary of a multi-seed run holds the record of its failed run.
 const NESTED_RECORD: &str = "record";
@@ -39,7 +39,7 @@ impl RunRecord {
             }
             Err(error) => return Err(RecordError::Unreadable(path, error)),
         };
-        if Verdict::deserialize(&object["verdict"]).is_err() {
+        if RunVerdict::deserialize(&object["verdict"]).is_err() {
             return Err(RecordError::Foreign(path));
         }
         let record = parse(object).map_err(|error| RecordError::Unreadable(path, error))?;

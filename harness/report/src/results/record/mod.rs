@@ -24,7 +24,7 @@ use serde_json::{Map, Value};
 pub use self::commands::Commands;
 pub use self::fault::{InjectedFault, InterceptedRequest, Targets};
 pub use self::file::RecordError;
-use crate::{Coverage, Finding, Naming, RunDirectory, Verdict};
+use crate::{Coverage, Finding, Naming, RunDirectory, RunVerdict};
 
 /// The version of the record's format. Release 0.1.5 and earlier wrote none.
 const FORMAT: u64 = 1;
@@ -33,7 +33,7 @@ const FORMAT: u64 = 1;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RunRecord<Details = Map<String, Value>> {
     /// The verdict of all checks together.
-    pub verdict: Verdict,
+    pub verdict: RunVerdict,
     /// The reason why the run is not valid.
     pub reason: Option<String>,
     /// The bugs, most serious first. A crash is listed even if it leaves the verdict *unknown*.
@@ -104,7 +104,7 @@ impl RunRecord {
     pub const DEFAULT_ROLE: &str = "node";
 
     /// Creates a record that has no nodes, faults or findings yet.
-    pub fn new(engine: SavedEngine, seed: u64, verdict: Verdict) -> RunRecord {
+    pub fn new(engine: SavedEngine, seed: u64, verdict: RunVerdict) -> RunRecord {
         RunRecord {
             verdict,
             reason: None,
@@ -162,7 +162,7 @@ impl<Details> RunRecord<Details> {
     /// Adds a violation to `findings`, and an undecided or inconclusive finding to `doubts`.
     pub fn add_finding(&mut self, finding: Finding) {
         match finding.verdict() {
-            Verdict::Invalid => self.findings.push(finding),
+            RunVerdict::Invalid => self.findings.push(finding),
             _ => self.doubts.push(finding),
         }
     }
@@ -170,7 +170,7 @@ impl<Details> RunRecord<Details> {
     /// Returns the entries that explain the verdict: all `findings`, followed by `doubts` unless the run is
     /// invalid.
     pub fn problems(&self) -> impl Iterator<Item = &Finding> {
-        let doubts = if self.verdict == Verdict::Invalid { &[][..] } else { &self.doubts };
+        let doubts = if self.verdict == RunVerdict::Invalid { &[][..] } else { &self.doubts };
         self.findings.iter().chain(doubts)
     }
 

@@ -15,7 +15,7 @@ fn read(text: &str) -> Result<RunRecord, RecordError> {
 }
 
 fn failed_run() -> RunRecord {
-    let mut record = RunRecord::new(SavedEngine::Run, u64::MAX, Verdict::Invalid);
+    let mut record = RunRecord::new(SavedEngine::Run, u64::MAX, RunVerdict::Invalid);
     record.case = json!({ "nodes": 3 });
     record.add_role("api", [NodeId(1)]);
     record.add_role("db", [NodeId(2), NodeId(3)]);

@@ -55,7 +55,7 @@ struct Exchange<'a> {
 }
 
 /// An unsuccessful request: whether it may have taken effect, and the error message.
-pub(super) struct Failure {
+pub(super) struct HttpError {
     pub(super) cause: Cause,
     pub(super) why: String,
 }
@@ -74,8 +74,8 @@ pub(super) enum Cause {
 }
 
 impl Cause {
-    fn because(self, why: impl std::fmt::Display) -> Failure {
-        Failure { cause: self, why: why.to_string() }
+    fn because(self, why: impl std::fmt::Display) -> HttpError {
+        HttpError { cause: self, why: why.to_string() }
     }
 }
 
@@ -87,10 +87,10 @@ impl protocol::Client for Client {
                 Ok(response) => {
                     return pending.record_completion(&Completion { value, result: Some(response) });
                 }
-                Err(Failure { cause: Cause::NoEffect, why }) => pending.failed(why),
-                Err(Failure { cause: Cause::Rejection, why }) => pending.rejected(why),
-                Err(Failure { cause: Cause::Logout, why }) => pending.logged_out(why),
-                Err(Failure { cause: Cause::Unknown, why }) => pending.unknown(why),
+                Err(HttpError { cause: Cause::NoEffect, why }) => pending.failed(why),
+                Err(HttpError { cause: Cause::Rejection, why }) => pending.rejected(why),
+                Err(HttpError { cause: Cause::Logout, why }) => pending.logged_out(why),
+                Err(HttpError { cause: Cause::Unknown, why }) => pending.unknown(why),
             }
             Ok(())
         };
@@ -116,7 +116,7 @@ impl Client {
         f: &str,
         arguments: &Value,
         limit: Duration,
-    ) -> Result<Value, Failure> {
+    ) -> Result<Value, HttpError> {
         let mut exchange = Exchange { f, arguments, limit, taken: Map::new(), visits: Vec::new() };
         if self.is_login(f) {
             return self.log_in(exchange).await;
@@ -133,7 +133,7 @@ impl Client {
         f == LOGIN && self.service.api.login_ends.is_some()
     }
 
-    async fn log_in(&mut self, mut exchange: Exchange<'_>) -> Result<Value, Failure> {
+    async fn log_in(&mut self, mut exchange: Exchange<'_>) -> Result<Value, HttpError> {
         // Discard the previous session, so that every login starts from scratch.
         self.login = None;
         self.cookies = Cookies::default();
@@ -158,7 +158,7 @@ impl Client {
 
     /// Sends an op's requests in order. Returns the values that their `take` tables extract, or the last
     /// response body if there are none.
-    async fn send_all(&mut self, exchange: &mut Exchange<'_>) -> Result<Value, Failure> {
+    async fn send_all(&mut self, exchange: &mut Exchange<'_>) -> Result<Value, HttpError> {
         let service = Arc::clone(&self.service);
         let requests = &service.api.ops[exchange.f];
         let mut last_body = Value::Null;
@@ -171,7 +171,7 @@ impl Client {
 
     /// Sends one request, adds the values extracted from the response to `exchange.taken`, and returns the
     /// response body.
-    async fn send(&mut self, kind: &HttpRequest, exchange: &mut Exchange<'_>) -> Result<Value, Failure> {
+    async fn send(&mut self, kind: &HttpRequest, exchange: &mut Exchange<'_>) -> Result<Value, HttpError> {
         let limit = exchange.limit;
         let deadline = Instant::now() + limit;
         let late = || AnyError::from(format!("no response within {limit:?}"));
@@ -207,7 +207,7 @@ impl Client {
         response: &Response,
         redirect: Option<&Target>,
         exchange: &mut Exchange<'_>,
-    ) -> Result<Value, Failure> {
+    ) -> Result<Value, HttpError> {
         // Register any tokens in the response for redaction first, because the error messages below may quote
         // the response.
         let secrets = &self.service.secrets;
@@ -348,7 +348,7 @@ fn value_of(cookie: &str) -> &str {
 
 /// Converts the failure of `requests[position]` into the failure of the whole op. For example, the op's
 /// outcome is unknown if an earlier request was a write.
-fn of_op(failure: Failure, requests: &[HttpRequest], position: usize) -> Failure {
+fn of_op(failure: HttpError, requests: &[HttpRequest], position: usize) -> HttpError {
     if requests.len() == 1 {
         return failure;
     }

@@ -13,7 +13,7 @@ use system_file::fill_arguments;
 use workload::application::{self, text_of};
 
 use super::dialect::Dialect;
-use super::session::{Failure, QueryResponse, Session};
+use super::session::{QueryResponse, Session, StatementError};
 use super::setup::within;
 use super::transaction::Transaction;
 use super::{Client, Sql, open};
@@ -60,7 +60,7 @@ pub(super) async fn execute(
     transaction: &mut Transaction<'_>,
     statements: &[String],
     invocation: Invocation,
-) -> Result<Completion, Failure> {
+) -> Result<Completion, StatementError> {
     let dialect = transaction.dialect;
     let mut result = None;
     transaction.begin_at_default_level().await?;
@@ -142,7 +142,7 @@ impl QuerySession for QueryAtNode<'_> {
 impl QueryAtNode<'_> {
     /// Runs the query. The outer error comes from connecting or starting the transaction, and the inner error
     /// from the query itself.
-    async fn run(&mut self) -> Result<Result<Vec<Row>, Failure>, Failure> {
+    async fn run(&mut self) -> Result<Result<Vec<Row>, StatementError>, StatementError> {
         let SqlQuery { dialect, login, sql } = self.query;
         let mut session = match self.session.take() {
             Some(session) => session,
@@ -158,7 +158,7 @@ impl QueryAtNode<'_> {
 }
 
 /// Begins a read-only transaction in which row-level security can't silently hide rows.
-async fn begin_query(session: &mut dyn Session, dialect: Dialect) -> Result<(), Failure> {
+async fn begin_query(session: &mut dyn Session, dialect: Dialect) -> Result<(), StatementError> {
     const BEGIN: &str = "START TRANSACTION READ ONLY";
     session.run(BEGIN).await?;
     if dialect != Dialect::Postgres {
@@ -169,7 +169,7 @@ async fn begin_query(session: &mut dyn Session, dialect: Dialect) -> Result<(), 
     match session.run("SET LOCAL row_security = off").await {
         // A PostgreSQL-compatible database may lack this setting. The error aborts the transaction, so begin
         // again without the setting.
-        Err(Failure::Rejected { code, .. }) if ["42704", "0A000"].contains(&code.as_str()) => {
+        Err(StatementError::Rejected { code, .. }) if ["42704", "0A000"].contains(&code.as_str()) => {
             session.run("ROLLBACK").await?;
             session.run(BEGIN).await.map(drop)
         }
@@ -179,8 +179,8 @@ async fn begin_query(session: &mut dyn Session, dialect: Dialect) -> Result<(), 
 
 /// True if the server rejected the query itself. False for connection errors, conflicts, exhausted resources
 /// and shutdowns.
-fn is_about_query(dialect: Dialect, failure: &Failure) -> bool {
-    let Failure::Rejected { code, .. } = failure else { return false };
+fn is_about_query(dialect: Dialect, failure: &StatementError) -> bool {
+    let StatementError::Rejected { code, .. } = failure else { return false };
     match dialect {
         Dialect::Postgres => !["08", "40", "53", "57", "58"].iter().any(|class| code.starts_with(class)),
         Dialect::MySql => !["1047", "1053", "1205", "1213", "1317", "1927"].contains(&code.as_str()),

@@ -6,7 +6,7 @@ use itertools::Itertools as _;
 use nemesis::NodeId;
 
 use super::dialect::Dialect;
-use super::session::{Failure, Session};
+use super::session::{Session, StatementError};
 use super::tables::Tables;
 
 /// The non-key columns of each row, by table and primary key. A missing table has no entry.
@@ -17,7 +17,7 @@ pub(super) async fn rows<'a>(
     session: &mut dyn Session,
     dialect: Dialect,
     tables: &'a Tables,
-) -> Result<Rows<'a>, Failure> {
+) -> Result<Rows<'a>, StatementError> {
     let mut all = Rows::new();
     for table in tables.definitions(dialect) {
         let select = dialect.with_long_timeout(&format!("SELECT * FROM {}", table.name));

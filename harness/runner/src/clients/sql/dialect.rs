@@ -2,7 +2,7 @@
 
 use workload::Isolation;
 
-use super::session::Failure;
+use super::session::StatementError;
 
 /// A SQL dialect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -158,8 +158,8 @@ impl Dialect {
 
     /// True if a statement was rejected because of a constraint, an invalid value, or user code such as a
     /// trigger.
-    pub(super) fn is_about_data(self, failure: &Failure) -> bool {
-        let Failure::Rejected { code, .. } = failure else { return false };
+    pub(super) fn is_about_data(self, failure: &StatementError) -> bool {
+        let StatementError::Rejected { code, .. } = failure else { return false };
         match self {
             Dialect::Postgres => ["22", "23", "P0"].iter().any(|class| code.starts_with(class)),
             Dialect::MySql => ["1048", "1062", "1264", "1451", "1452", "1644", "1690", "3819", "4025"]
@@ -168,13 +168,13 @@ impl Dialect {
     }
 
     /// Whether the server says that a table does not exist.
-    pub(super) fn is_missing_table(self, failure: &Failure) -> bool {
+    pub(super) fn is_missing_table(self, failure: &StatementError) -> bool {
         let known: &[&str] = match self {
             Dialect::Postgres => &["42P01"],
             // 1932 means that the table's definition exists, but the storage engine doesn't have the table.
             Dialect::MySql => &["1146", "1932"],
         };
-        matches!(failure, Failure::Rejected { code, .. } if known.contains(&code.as_str()))
+        matches!(failure, StatementError::Rejected { code, .. } if known.contains(&code.as_str()))
     }
 }
 

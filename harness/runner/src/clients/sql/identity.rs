@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use super::dialect::Dialect;
 use super::open;
 use super::probe::value;
-use super::session::{Failure, Session};
+use super::session::{Session, StatementError};
 use super::setup::{QUERY_TIMEOUT, within};
 use super::survey::{is_on, is_replica};
 use crate::cluster::interface::client_entry::Identity;
@@ -47,7 +47,7 @@ pub(super) async fn identify(dialect: Dialect, login: &Login, address: SocketAdd
     within(QUERY_TIMEOUT, work).await.map_err(|failure| io::Error::other(failure.why()))
 }
 
-async fn identify_mysql(session: &mut dyn Session) -> Result<Identity, Failure> {
+async fn identify_mysql(session: &mut dyn Session) -> Result<Identity, StatementError> {
     let identity = first_id(session, &MYSQL_CLUSTER).await?;
     if identity != Identity::Unknown {
         return Ok(identity);
@@ -59,7 +59,7 @@ async fn identify_mysql(session: &mut dyn Session) -> Result<Identity, Failure> 
     first_id(session, &MYSQL_SERVER).await
 }
 
-async fn first_id(session: &mut dyn Session, queries: &[IdQuery]) -> Result<Identity, Failure> {
+async fn first_id(session: &mut dyn Session, queries: &[IdQuery]) -> Result<Identity, StatementError> {
     for (name, query) in queries {
         let id = value(session, query).await?.unwrap_or_default();
         // Skip an empty ID or the nil UUID, which means that this kind of clustering is turned off.

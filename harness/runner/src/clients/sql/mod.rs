@@ -43,7 +43,7 @@ use workload::registry::Via;
 use self::dialect::Dialect;
 use self::postgres::Connection;
 use self::probe::Probe;
-use self::session::{Failure, Session};
+use self::session::{Session, StatementError};
 use self::setup::{Server, within};
 use self::shared::Shared;
 use self::tables::Tables;
@@ -114,13 +114,17 @@ impl Sql {
     }
 }
 
-async fn open(dialect: Dialect, address: SocketAddr, login: &Login) -> Result<Box<dyn Session>, Failure> {
+async fn open(
+    dialect: Dialect,
+    address: SocketAddr,
+    login: &Login,
+) -> Result<Box<dyn Session>, StatementError> {
     match dialect {
         Dialect::Postgres => Ok(Box::new(Connection::open(address, login).await?)),
         #[cfg(feature = "mysql")]
         Dialect::MySql => Ok(Box::new(mysql::open(address, login).await?)),
         #[cfg(not(feature = "mysql"))]
-        Dialect::MySql => Err(Failure::Lost("built without the feature `mysql`".to_owned())),
+        Dialect::MySql => Err(StatementError::Lost("built without the feature `mysql`".to_owned())),
     }
 }
 
@@ -295,9 +299,9 @@ impl Client {
                     self.session = Some(session);
                 }
                 let is_conflict = match &failure {
-                    Failure::Rejected { code, .. } => self.dialect.is_conflict(code),
-                    Failure::RolledBack(_) => true,
-                    Failure::Lost(_) => false,
+                    StatementError::Rejected { code, .. } => self.dialect.is_conflict(code),
+                    StatementError::RolledBack(_) => true,
+                    StatementError::Lost(_) => false,
                 };
                 let is_about_data = self.dialect.is_about_data(&failure);
                 let why = failure.why();
@@ -315,7 +319,7 @@ impl Client {
         }
     }
 
-    async fn connect(&self) -> Result<Box<dyn Session>, Failure> {
+    async fn connect(&self) -> Result<Box<dyn Session>, StatementError> {
         let mut session = open(self.dialect, self.address, &self.login).await?;
         for sql in self.dialect.session_defaults() {
             // `probe::value` ignores a rejected statement, which matters because a compatible database may

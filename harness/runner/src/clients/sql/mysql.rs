@@ -7,11 +7,11 @@ use futures_util::future::BoxFuture;
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error, IoError, OptsBuilder, Row, Value};
 
-use super::session::{Failure, QueryResponse, Session};
+use super::session::{QueryResponse, Session, StatementError};
 use crate::connection::Login;
 
 impl Session for Conn {
-    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<QueryResponse, Failure>> {
+    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<QueryResponse, StatementError>> {
         async move {
             let mut results = self.query_iter(sql).await?;
             let mut rows: Vec<Row> = Vec::new();
@@ -37,7 +37,7 @@ impl Session for Conn {
 }
 
 /// Connects to the server and logs in.
-pub(super) async fn open(address: SocketAddr, login: &Login) -> Result<Conn, Failure> {
+pub(super) async fn open(address: SocketAddr, login: &Login) -> Result<Conn, StatementError> {
     let destination = login.transport.destination(address);
     let options = OptsBuilder::default()
         .ip_or_hostname(destination.name)
@@ -64,14 +64,14 @@ fn text(value: Value) -> Option<String> {
     }
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
+impl From<Error> for StatementError {
+    fn from(error: Error) -> StatementError {
         match error {
             Error::Server(error) => {
-                Failure::Rejected { code: error.code.to_string(), message: error.message }
+                StatementError::Rejected { code: error.code.to_string(), message: error.message }
             }
             Error::Io(IoError::Io(error)) => error.into(),
-            other => Failure::Lost(other.to_string()),
+            other => StatementError::Lost(other.to_string()),
         }
     }
 }

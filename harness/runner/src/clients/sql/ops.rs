@@ -7,12 +7,12 @@ use workload::store::InvalidResponse;
 
 use super::dialect::{Upsert, quoted};
 use super::lists::{self, Reads, Style, key_of};
-use super::session::{Failure, QueryResponse};
+use super::session::{QueryResponse, StatementError};
 use super::shared::Shared;
 use super::tables::Tables;
 use super::transaction::{Stop, Transaction};
 
-type Outcome = Result<Completion, Stop>;
+type OpResult = Result<Completion, Stop>;
 
 /// Executes an op on the table that `terms` selects.
 pub(super) async fn execute(
@@ -21,7 +21,7 @@ pub(super) async fn execute(
     key: &str,
     invocation: &Invocation,
     shared: &Shared,
-) -> Outcome {
+) -> OpResult {
     let tables = &shared.tables;
     match (terms.table, &*invocation.f) {
         (Table::Registers, _) => register(on, &tables.registers, key, invocation).await,
@@ -95,7 +95,7 @@ pub(super) async fn execute(
     }
 }
 
-async fn register(on: &mut Transaction<'_>, table: &str, key: &str, invocation: &Invocation) -> Outcome {
+async fn register(on: &mut Transaction<'_>, table: &str, key: &str, invocation: &Invocation) -> OpResult {
     match &*invocation.f {
         "read" => read(one(&on.run(&select(table, key)).await?)?.into()),
         "cas" => {
@@ -120,7 +120,7 @@ async fn transaction(
     invocation: &Invocation,
     shared: &Shared,
     stays_open: u32,
-) -> Outcome {
+) -> OpResult {
     let mut steps = invocation.value.as_array().cloned().unwrap_or_default();
     let style = Style::of(on.dialect, &steps);
     let table = &shared.tables.lists;
@@ -196,7 +196,7 @@ async fn read_list(
     if reads == Reads::Comparing && !is_expected {
         // Roll back, because the upsert didn't confirm the expected list and a `SELECT` was needed. Reports
         // assume that a committed `Comparing` transaction read only through its upsert.
-        return Err(Failure::RolledBack("the list was not as the client expected").into());
+        return Err(StatementError::RolledBack("the list was not as the client expected").into());
     }
     Ok(())
 }
@@ -208,7 +208,7 @@ async fn lock(
     invocation: &Invocation,
     expiry_ms: u64,
     fencing: bool,
-) -> Outcome {
+) -> OpResult {
     let Tables { locks, registers, .. } = tables;
     let id = quoted(key);
     let number = &invocation.value;
@@ -271,12 +271,12 @@ fn upsert(on: &Transaction<'_>, table: &str, key: &str, new: &str, changed: &str
 
 /// Builds the outcome of a completed write. Its result is `false` if it had no effect.
 #[expect(clippy::unnecessary_wraps, reason = "it is the last expression of ops that can fail")]
-fn done(invocation: &Invocation, took_effect: bool) -> Outcome {
+fn done(invocation: &Invocation, took_effect: bool) -> OpResult {
     Ok(Completion { value: invocation.value.clone(), result: (!took_effect).then_some(Value::Bool(false)) })
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "it is the last expression of ops that can fail")]
-fn read(value: Value) -> Outcome {
+fn read(value: Value) -> OpResult {
     Ok(Completion { value, result: None })
 }
 

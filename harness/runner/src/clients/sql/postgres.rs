@@ -21,7 +21,7 @@ use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::channel_binding;
-use super::session::{Failure, QueryResponse, Session};
+use super::session::{QueryResponse, Session, StatementError};
 use crate::connection::{Login, Secured, Stream, Transport};
 
 /// The maximum size of an incoming message, in bytes.
@@ -36,14 +36,14 @@ pub(super) struct Connection {
 }
 
 impl Session for Connection {
-    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<QueryResponse, Failure>> {
+    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<QueryResponse, StatementError>> {
         self.query(sql).boxed()
     }
 }
 
 impl Connection {
     /// Connects to the server and logs in.
-    pub(super) async fn open(address: SocketAddr, login: &Login) -> Result<Connection, Failure> {
+    pub(super) async fn open(address: SocketAddr, login: &Login) -> Result<Connection, StatementError> {
         let Secured { stream, certificate, .. } = connect(&login.transport, address).await?;
         let mut connection = Connection { stream, read: BytesMut::new(), version: String::new() };
         let startup = [
@@ -68,7 +68,11 @@ impl Connection {
         }
     }
 
-    async fn authenticate(&mut self, login: &Login, certificate: Option<&[u8]>) -> Result<(), Failure> {
+    async fn authenticate(
+        &mut self,
+        login: &Login,
+        certificate: Option<&[u8]>,
+    ) -> Result<(), StatementError> {
         let Login { user, password, startup, .. } = login;
         let mut scram = None;
         // If channel binding is required, accept only SCRAM until the server has authenticated itself.
@@ -80,7 +84,7 @@ impl Connection {
                 | Message::AuthenticationMd5Password(_)
                     if awaits_binding =>
                 {
-                    return Err(Failure::Lost(
+                    return Err(StatementError::Lost(
                         "channel_binding=require, but the server does not use SCRAM".into(),
                     ));
                 }
@@ -111,7 +115,7 @@ impl Connection {
                 }
                 Message::ErrorResponse(body) => return Err(rejection(body.fields())),
                 _ => {
-                    return Err(Failure::Lost(
+                    return Err(StatementError::Lost(
                         "the server requested an unsupported authentication method".to_owned(),
                     ));
                 }
@@ -120,7 +124,7 @@ impl Connection {
     }
 
     /// Sends one request and reads the whole response.
-    async fn query(&mut self, sql: &str) -> Result<QueryResponse, Failure> {
+    async fn query(&mut self, sql: &str) -> Result<QueryResponse, StatementError> {
         self.send(|out| frontend::query(sql, out)).await?;
         let mut response = QueryResponse::default();
         let mut rejected = None;
@@ -181,12 +185,15 @@ impl Connection {
 fn mechanism(
     binds_channel: bool,
     certificate: Option<&[u8]>,
-) -> Result<(&'static str, ChannelBinding), Failure> {
+) -> Result<(&'static str, ChannelBinding), StatementError> {
     if !binds_channel {
         return Ok((SCRAM_SHA_256, ChannelBinding::unsupported()));
     }
-    let no_hash =
-        || Failure::Lost("channel_binding=require is not supported for the server's certificate".to_owned());
+    let no_hash = || {
+        StatementError::Lost(
+            "channel_binding=require is not supported for the server's certificate".to_owned(),
+        )
+    };
     let hash = certificate.and_then(channel_binding::of_certificate).ok_or_else(no_hash)?;
     Ok((SCRAM_SHA_256_PLUS, ChannelBinding::tls_server_end_point(hash)))
 }
@@ -208,12 +215,12 @@ async fn connect(transport: &Transport, address: SocketAddr) -> io::Result<Secur
 
 /// Treats an error that was followed by a disconnect as a lost connection. Such an error doesn't say whether
 /// the request took effect.
-fn closed_after(rejection: Failure) -> Failure {
-    Failure::Lost(format!("the server closed the connection: {}", rejection.why()))
+fn closed_after(rejection: StatementError) -> StatementError {
+    StatementError::Lost(format!("the server closed the connection: {}", rejection.why()))
 }
 
-fn unexpected() -> Failure {
-    Failure::Lost("an unexpected message during the login".to_owned())
+fn unexpected() -> StatementError {
+    StatementError::Lost("an unexpected message during the login".to_owned())
 }
 
 fn texts(row: &DataRowBody) -> io::Result<Vec<Option<String>>> {
@@ -224,10 +231,10 @@ fn texts(row: &DataRowBody) -> io::Result<Vec<Option<String>>> {
     row.ranges().map(|range| range.map(text).transpose()).collect()
 }
 
-fn rejection(fields: ErrorFields<'_>) -> Failure {
+fn rejection(fields: ErrorFields<'_>) -> StatementError {
     let mut texts = texts_of(fields);
     let mut text = |letter| texts.remove(&letter).unwrap_or_default();
-    Failure::Rejected { code: text(b'C'), message: text(b'M') }
+    StatementError::Rejected { code: text(b'C'), message: text(b'M') }
 }
 
 /// The fields of an error or a notice, by their one-letter type code.

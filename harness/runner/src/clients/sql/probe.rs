@@ -9,7 +9,7 @@ use nemesis::NodeId;
 use super::dialect::Dialect;
 use super::open;
 use super::postgres::Connection;
-use super::session::{Failure, Session};
+use super::session::{Session, StatementError};
 use super::setup::within;
 use crate::cluster::interface::protocol::{self, NodeStatus};
 use crate::connection::Login;
@@ -32,10 +32,10 @@ pub(super) struct Probe {
 
 impl Probe {
     /// Returns the node's status, or the reason why it can't serve clients.
-    async fn ask(&self) -> Result<NodeStatus, Failure> {
+    async fn ask(&self) -> Result<NodeStatus, StatementError> {
         let (version, term) =
             match within(self.login.transport.probe_timeout(), self.version_and_term()).await {
-                Err(Failure::Rejected { code, .. })
+                Err(StatementError::Rejected { code, .. })
                     if !self.needs_login && !UNAVAILABLE.contains(&code.as_str()) =>
                 {
                     (String::new(), None)
@@ -48,7 +48,7 @@ impl Probe {
 
     /// Returns the server's version and term. The term is the timeline ID for PostgreSQL, 0 for other
     /// databases, and `None` for a replica.
-    pub(super) async fn version_and_term(&self) -> Result<(String, Option<u64>), Failure> {
+    pub(super) async fn version_and_term(&self) -> Result<(String, Option<u64>), StatementError> {
         if self.dialect == Dialect::Postgres {
             let mut connection = Connection::open(self.address, &self.login).await?;
             let timeline = value(&mut connection, TIMELINE).await?;
@@ -62,7 +62,7 @@ impl Probe {
         if let Some(state) = value(session, "SHOW STATUS LIKE 'wsrep_local_state_comment'").await?
             && state != "Synced"
         {
-            return Err(Failure::Lost(format!("the state of Galera is {state}")));
+            return Err(StatementError::Lost(format!("the state of Galera is {state}")));
         }
         let is_replica = matches!(value(session, "SELECT @@read_only").await?.as_deref(), Some("1" | "ON"));
         Ok((value(session, "SELECT VERSION()").await?.unwrap_or_default(), (!is_replica).then_some(0)))
@@ -71,9 +71,9 @@ impl Probe {
 
 /// Runs a query and returns its last non-null value. Returns `None` if the server rejects the statement, as a
 /// compatible database might.
-pub(super) async fn value(session: &mut dyn Session, sql: &str) -> Result<Option<String>, Failure> {
+pub(super) async fn value(session: &mut dyn Session, sql: &str) -> Result<Option<String>, StatementError> {
     match session.run(sql).await {
-        Err(Failure::Rejected { .. }) => Ok(None),
+        Err(StatementError::Rejected { .. }) => Ok(None),
         response => Ok(response?.rows.into_iter().flatten().flatten().next_back()),
     }
 }
@@ -88,6 +88,6 @@ impl protocol::Probe for Probe {
     }
 
     fn rejection(&self) -> BoxFuture<'_, Option<String>> {
-        self.ask().map(|status| status.err().map(Failure::why)).boxed()
+        self.ask().map(|status| status.err().map(StatementError::why)).boxed()
     }
 }

@@ -6,9 +6,9 @@ use futures_util::future::BoxFuture;
 
 /// A connection that runs statements.
 pub(super) trait Session: Send + Sync {
-    /// Sends one request: a statement, or several with semicolons between them. After a [`Failure::Lost`] the
-    /// session cannot be used any more.
-    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<QueryResponse, Failure>>;
+    /// Sends one request: a statement, or several with semicolons between them. After a
+    /// [`StatementError::Lost`] the session cannot be used any more.
+    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<QueryResponse, StatementError>>;
 }
 
 /// The response to a request. At most one of the request's statements reads or changes rows.
@@ -30,7 +30,7 @@ pub(super) struct QueryResponse {
 
 /// The reason why a statement has no result.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Failure {
+pub(super) enum StatementError {
     /// The server rejected the statement with this error code.
     Rejected { code: String, message: String },
     /// The transaction was rolled back for this reason, without a server error.
@@ -39,19 +39,19 @@ pub(super) enum Failure {
     Lost(String),
 }
 
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Failure {
-        Failure::Lost(error.to_string())
+impl From<io::Error> for StatementError {
+    fn from(error: io::Error) -> StatementError {
+        StatementError::Lost(error.to_string())
     }
 }
 
-impl Failure {
+impl StatementError {
     /// Formats the failure as a message.
     pub(super) fn why(self) -> String {
         match self {
-            Failure::Rejected { code, message } => format!("{code} {message}"),
-            Failure::RolledBack(why) => format!("rolled back: {why}"),
-            Failure::Lost(why) => why,
+            StatementError::Rejected { code, message } => format!("{code} {message}"),
+            StatementError::RolledBack(why) => format!("rolled back: {why}"),
+            StatementError::Lost(why) => why,
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::dialect::Dialect;
 use super::probe::value;
-use super::session::{Failure, Session};
+use super::session::{Session, StatementError};
 use super::{Sql, open};
 use crate::cluster::plan::Plan;
 
@@ -57,7 +57,7 @@ impl Sql {
         try_join_all(shown).await.map(drop)
     }
 
-    async fn create_tables_at(&self, address: SocketAddr) -> Result<(), Failure> {
+    async fn create_tables_at(&self, address: SocketAddr) -> Result<(), StatementError> {
         let session = &mut *self.open(address).await?;
         let data_directory = value(session, self.dialect.data_directory()).await?.map(PathBuf::from);
         let snapshot_isolation = match self.dialect {
@@ -76,7 +76,7 @@ impl Sql {
     }
 
     /// Fails unless the node at `address` has all of the run's tables.
-    async fn find_tables(&self, address: SocketAddr) -> Result<(), Failure> {
+    async fn find_tables(&self, address: SocketAddr) -> Result<(), StatementError> {
         let session = &mut *self.open(address).await?;
         for table in self.shared.tables.definitions(self.dialect) {
             session.run(&format!("SELECT id FROM {} WHERE 1 = 0", table.name)).await?;
@@ -101,7 +101,7 @@ impl Sql {
 
     /// Queries each node's term: the timeline ID for a PostgreSQL primary, 0 for other primaries, and `None`
     /// for a replica.
-    async fn terms(&self, nodes: &Nodes) -> Vec<(NodeId, Result<Option<u64>, Failure>)> {
+    async fn terms(&self, nodes: &Nodes) -> Vec<(NodeId, Result<Option<u64>, StatementError>)> {
         let terms = nodes.iter().map(async |(node, address)| {
             let status = within(QUERY_TIMEOUT, self.probe_of(*node, *address).version_and_term()).await;
             (*node, status.map(|(_, term)| term))
@@ -214,17 +214,19 @@ impl Sql {
         self.server.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(super) async fn open(&self, address: SocketAddr) -> Result<Box<dyn Session>, Failure> {
+    pub(super) async fn open(&self, address: SocketAddr) -> Result<Box<dyn Session>, StatementError> {
         open(self.dialect, address, &self.login).await
     }
 }
 
-/// Runs `work` with a timeout, which is reported as [`Failure::Lost`].
+/// Runs `work` with a timeout, which is reported as [`StatementError::Lost`].
 pub(super) async fn within<T>(
     limit: Duration,
-    work: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
-    timeout(limit, work).await.unwrap_or_else(|_| Err(Failure::Lost(format!("no response within {limit:?}"))))
+    work: impl Future<Output = Result<T, StatementError>>,
+) -> Result<T, StatementError> {
+    timeout(limit, work)
+        .await
+        .unwrap_or_else(|_| Err(StatementError::Lost(format!("no response within {limit:?}"))))
 }
 
 /// Repeats a check until it succeeds. After [`CLUSTER_TIMEOUT`], returns its last error.

@@ -3,7 +3,7 @@
 
 use super::dialect::Dialect;
 use super::open;
-use super::session::{Failure, QueryResponse, Session};
+use super::session::{QueryResponse, Session, StatementError};
 use super::setup::{QUERY_TIMEOUT, within};
 use crate::cluster::interface::client_entry::{Survey, Surveyed};
 use crate::connection::Login;
@@ -55,10 +55,10 @@ pub(super) async fn survey(dialect: Dialect, login: &Login, node: Surveyed) -> R
             Dialect::MySql => of_mysql(session, node.listed).await,
         }
     };
-    within(QUERY_TIMEOUT, work).await.map_err(Failure::why)
+    within(QUERY_TIMEOUT, work).await.map_err(StatementError::why)
 }
 
-async fn of_postgres(session: &mut dyn Session) -> Result<Survey, Failure> {
+async fn of_postgres(session: &mut dyn Session) -> Result<Survey, StatementError> {
     let mut survey = Survey::default();
     for Hazard { what, query, effect } in IN_POSTGRES {
         match session.run(query).await {
@@ -71,7 +71,7 @@ async fn of_postgres(session: &mut dyn Session) -> Result<Survey, Failure> {
             Err(failure) if Dialect::Postgres.is_missing_table(&failure) => {}
             // Only warn if a feature or privilege is missing. Any other error, such as a timeout, fails the
             // check because it may hide a hazard.
-            Err(Failure::Rejected { code, message }) if is_permanent(&code) => {
+            Err(StatementError::Rejected { code, message }) if is_permanent(&code) => {
                 survey
                     .doubts
                     .push(format!("cannot check for any {what} that would affect the run: {message}"));
@@ -89,7 +89,7 @@ fn is_permanent(code: &str) -> bool {
 
 /// Checks a MySQL server for two hazards: it is a writable replica, or something other than a replica reads
 /// its binary log. `listed` is the number of nodes that the user named.
-async fn of_mysql(session: &mut dyn Session, listed: usize) -> Result<Survey, Failure> {
+async fn of_mysql(session: &mut dyn Session, listed: usize) -> Result<Survey, StatementError> {
     let mut survey = Survey::default();
     if listed == 1 && is_replica(session).await? && !is_on(session, "SELECT @@read_only").await? {
         survey.hazards.push(
@@ -126,7 +126,7 @@ async fn of_mysql(session: &mut dyn Session, listed: usize) -> Result<Survey, Fa
     Ok(survey)
 }
 
-pub(super) async fn is_replica(session: &mut dyn Session) -> Result<bool, Failure> {
+pub(super) async fn is_replica(session: &mut dyn Session) -> Result<bool, StatementError> {
     let status = ["SHOW ALL SLAVES STATUS", "SHOW REPLICA STATUS", "SHOW SLAVE STATUS"];
     match first_allowed(session, &status).await? {
         Some(sources) => Ok(!sources.rows.is_empty()),
@@ -135,7 +135,7 @@ pub(super) async fn is_replica(session: &mut dyn Session) -> Result<bool, Failur
     }
 }
 
-pub(super) async fn is_on(session: &mut dyn Session, query: &str) -> Result<bool, Failure> {
+pub(super) async fn is_on(session: &mut dyn Session, query: &str) -> Result<bool, StatementError> {
     Ok(matches!(super::probe::value(session, query).await?.as_deref(), Some("1" | "ON")))
 }
 
@@ -143,10 +143,10 @@ pub(super) async fn is_on(session: &mut dyn Session, query: &str) -> Result<bool
 async fn first_allowed(
     session: &mut dyn Session,
     statements: &[&str],
-) -> Result<Option<QueryResponse>, Failure> {
+) -> Result<Option<QueryResponse>, StatementError> {
     for statement in statements {
         match session.run(statement).await {
-            Err(Failure::Rejected { .. }) => {}
+            Err(StatementError::Rejected { .. }) => {}
             response => return response.map(Some),
         }
     }

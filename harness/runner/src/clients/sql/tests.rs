@@ -14,7 +14,7 @@ use super::session::QueryResponse;
 use super::*;
 use crate::execution::open_op as execution;
 
-type Script = VecDeque<Result<QueryResponse, Failure>>;
+type Script = VecDeque<Result<QueryResponse, StatementError>>;
 
 /// A mock session that returns scripted responses and records the statements.
 struct Scripted {
@@ -23,19 +23,19 @@ struct Scripted {
 }
 
 impl Session for Scripted {
-    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<QueryResponse, Failure>> {
+    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<QueryResponse, StatementError>> {
         self.statements.lock().unwrap().push(sql.to_owned());
         let response = self.answers.pop_front().unwrap_or_else(|| Ok(QueryResponse::default()));
         async { response }.boxed()
     }
 }
 
-fn rejected(code: &str) -> Result<QueryResponse, Failure> {
-    Err(Failure::Rejected { code: code.to_owned(), message: "why".to_owned() })
+fn rejected(code: &str) -> Result<QueryResponse, StatementError> {
+    Err(StatementError::Rejected { code: code.to_owned(), message: "why".to_owned() })
 }
 
-fn lost() -> Result<QueryResponse, Failure> {
-    Err(Failure::Lost("the connection is gone".to_owned()))
+fn lost() -> Result<QueryResponse, StatementError> {
+    Err(StatementError::Lost("the connection is gone".to_owned()))
 }
 
 /// Creates a client with a scripted session. Also returns the log of its statements.
@@ -100,7 +100,7 @@ async fn value_that_no_client_wrote_is_a_violation() {
 
 /// Executes a transaction with these steps. An error comes with a flag that is true if the outcome is
 /// unknown.
-async fn transaction(client: &mut Client, steps: Value) -> Result<Completion, (Failure, bool)> {
+async fn transaction(client: &mut Client, steps: Value) -> Result<Completion, (StatementError, bool)> {
     let (session, level) = (client.session.as_deref_mut().unwrap(), Isolation::Serializable);
     let mut transaction =
         Transaction::new(session, client.dialect, level, Instant::now() + PATIENCE, PATIENCE);

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::{fs, io};
 
-use faulty_disk::model::{LostData, Outcome, Pattern};
+use faulty_disk::model::{CrashOutcome, LostData, Pattern};
 use itertools::Itertools as _;
 use rand::Rng;
 use rand::seq::IndexedRandom as _;
@@ -40,7 +40,7 @@ pub(crate) struct Damage {
 impl Damage {
     /// Summarizes a power failure. Also saves the surviving files and a list of the losses in the directory
     /// `record`.
-    pub(crate) fn record(outcome: &Outcome, number: u32, record: &Path) -> io::Result<Damage> {
+    pub(crate) fn record(outcome: &CrashOutcome, number: u32, record: &Path) -> io::Result<Damage> {
         let data =
             outcome.lost_data.iter().sorted_by_key(|lost| std::cmp::Reverse(lost.bytes())).collect_vec();
         let names = outcome.lost_names.iter().map(|change| format!("`{change}`"));

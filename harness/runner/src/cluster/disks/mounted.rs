@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
-use faulty_disk::{Counts, Disk, Flip, Guard, HELPER, Settings};
+use faulty_disk::{Counts, Disk, DiskSettings, Flip, Guard, HELPER};
 use itertools::Itertools as _;
 use nemesis::{DiskCounts, DiskFault, FlippedBit, NodeId, Nodes, Pace};
 use nemesis_net::Launch;
@@ -35,7 +35,7 @@ type Listing = BTreeMap<PathBuf, Option<(u64, SystemTime)>>;
 
 /// The faulty disks of a cluster's nodes. Empty unless the run needs them.
 pub(crate) struct MountedDisks {
-    settings: Option<Settings>,
+    settings: Option<DiskSettings>,
     /// True in virtual time, where the tracer tracks writes to the real directories and nothing is mounted.
     is_traced: bool,
     pub(super) nodes: BTreeMap<NodeId, NodeDisk>,
@@ -75,7 +75,7 @@ pub(crate) struct NodeDisk {
 }
 
 impl MountedDisks {
-    pub(crate) fn new(settings: Option<Settings>, is_traced: bool, seed: u64) -> MountedDisks {
+    pub(crate) fn new(settings: Option<DiskSettings>, is_traced: bool, seed: u64) -> MountedDisks {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         rng.set_stream(STREAM);
         MountedDisks {

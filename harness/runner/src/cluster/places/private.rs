@@ -11,7 +11,7 @@ use nemesis::{
     Sever, Time,
 };
 use nemesis_net::{Launch, LaunchError, Process, Supervisor, process};
-use private_net::{HELPER, Settings, address, on_host, variable_on_host};
+use private_net::{HELPER, NetworkSettings, address, on_host, variable_on_host};
 
 use super::{Opening, Place, PlaceEntry};
 use crate::cluster::addresses::{ClusterMap, Endpoints};
@@ -37,11 +37,11 @@ impl Private {
     /// Opens a private network with the run's settings. `hosts` is left empty for the caller to fill.
     pub(super) fn with_network(
         Opening { plan, directory, .. }: Opening<'_>,
-        open: impl FnOnce(Settings) -> io::Result<private_net::Network>,
+        open: impl FnOnce(NetworkSettings) -> io::Result<private_net::Network>,
     ) -> Result<Private, Error> {
         let capture = plan.network.capture.then(|| directory.create_file(CAPTURE)).transpose()?;
-        let network =
-            open(Settings { delay: plan.network.link_delay, seed: plan.seed, capture }).map_err(failed)?;
+        let network = open(NetworkSettings { delay: plan.network.link_delay, seed: plan.seed, capture })
+            .map_err(failed)?;
         // If faults are triggered by requests, start decoding traffic now. A connection may prepare a
         // statement long before executing it, so it must be decoded from its start.
         if plan.faults.needs_requests() {
@@ -69,7 +69,8 @@ impl Private {
         for node in nodes {
             let at = |port| SocketAddr::from((address(node), port));
             let directory = directory.node(node)?;
-            let settings = process::Settings::on(plan.nodes.cores).deleting_sockets_in(directory.clone());
+            let settings =
+                process::SupervisorSettings::on(plan.nodes.cores).deleting_sockets_in(directory.clone());
             let supervisor =
                 place.network.within(node, || Supervisor::start_with(settings)).map_err(failed)??;
             place.hosts.insert(node, (supervisor, directory.clone()));

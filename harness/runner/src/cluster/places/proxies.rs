@@ -6,7 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, Sever, ids};
-use nemesis_net::process::Settings;
+use nemesis_net::process::SupervisorSettings;
 use nemesis_net::{Launch, LaunchError, Port, Process, Supervisor};
 
 use super::toxiproxy::Toxiproxy;
@@ -66,7 +66,7 @@ impl Proxies {
             Some(url) if !plan.network.direct => Some(Toxiproxy::open(url, &map.token, &own, links).await?),
             _ => None,
         };
-        let settings = Settings::on(plan.nodes.cores).deleting_sockets_in(directory.file("nodes"));
+        let settings = SupervisorSettings::on(plan.nodes.cores).deleting_sockets_in(directory.file("nodes"));
         let settings =
             if system.spec().leaves_shared_memory { settings.with_own_shared_memory() } else { settings };
         let supervisor = Supervisor::start_with(settings)?;

@@ -9,7 +9,7 @@ use std::io;
 use std::time::Duration;
 
 use nemesis::{ConnectionCounts, Kind, Link, LinkConditions, LinkCounts, NodeId, Sever};
-use nemesis_net::process::Settings;
+use nemesis_net::process::SupervisorSettings;
 use nemesis_net::{Launch, LaunchError, Network, Port, Process, Supervisor};
 use system_file::url::Host;
 
@@ -93,7 +93,7 @@ async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, 
             .insert(node, Endpoints { client, peer, metrics: reserve()?, directory: directory.node(node)? });
     }
 
-    let settings = Settings::on(plan.nodes.cores).deleting_sockets_in(directory.file("nodes"));
+    let settings = SupervisorSettings::on(plan.nodes.cores).deleting_sockets_in(directory.file("nodes"));
     let settings =
         if system.spec().leaves_shared_memory { settings.with_own_shared_memory() } else { settings };
     Ok(Box::new(Hosts {

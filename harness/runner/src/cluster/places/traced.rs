@@ -144,7 +144,10 @@ impl Traced {
             map.nodes.insert(*node, endpoints);
         }
         map.dial = map.direct_links().collect();
-        Ok(Box::new(Traced { supervisor: Supervisor::start_with(process::Settings::on(None))?, directories }))
+        Ok(Box::new(Traced {
+            supervisor: Supervisor::start_with(process::SupervisorSettings::on(None))?,
+            directories,
+        }))
     }
 }
 

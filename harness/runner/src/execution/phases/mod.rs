@@ -60,7 +60,7 @@ use crate::execution::findings::{Check, Sent};
 use crate::execution::invariants::Evaluation;
 use crate::execution::online_check::OnlineCheck;
 use crate::execution::ops::{Ops, ops_of};
-use crate::execution::outcome::{Ending, Outcome};
+use crate::execution::outcome::{Ending, ExecutionOutcome};
 use crate::execution::play::{Played, Player, Recovery, Retries};
 use crate::execution::progress::{Live, Phase, Progress};
 use crate::execution::record::{Observed, RealRun};
@@ -102,7 +102,8 @@ impl Run {
         progress: Arc<dyn Progress>,
         cancel: CancellationToken,
     ) -> Run {
-        let mut record = Observed::default().into_record(&plan.layout, plan.seed, report::Verdict::Unknown);
+        let mut record =
+            Observed::default().into_record(&plan.layout, plan.seed, report::RunVerdict::Unknown);
         record.details.program.system.clone_from(&plan.system.spec().name);
         let online = OnlineCheck::new(cancel.child_token());
         Run {
@@ -121,7 +122,7 @@ impl Run {
 
     /// Runs all phases, including the check of the history. After an error, the caller must finish the
     /// cleanup.
-    pub(crate) async fn run_phases(mut self) -> Result<Outcome, Error> {
+    pub(crate) async fn run_phases(mut self) -> Result<ExecutionOutcome, Error> {
         self.warn_of_settings();
         let mut info = RunInfo::default();
         info.write(&self.plan, &self.directory)?;
@@ -174,7 +175,7 @@ impl Run {
             self.ending.interrupted = true;
             self.ending.doubts.push(Reason::Interrupted.because("interrupted after the final reads"));
         }
-        Ok(Outcome { recorder, record: self.record, ending: self.ending, checked })
+        Ok(ExecutionOutcome { recorder, record: self.record, ending: self.ending, checked })
     }
 
     fn warn_of_settings(&mut self) {

@@ -54,7 +54,7 @@ fn good_run() -> Scenario {
         violated: Vec::new(),
     };
     let plan = Plan { faults: vec![Kind::Kill].into(), ..raft_plan() };
-    let record = Observed::default().into_record(&plan.layout, plan.seed, report::Verdict::Unknown);
+    let record = Observed::default().into_record(&plan.layout, plan.seed, report::RunVerdict::Unknown);
     Scenario { plan, record, ending, checked, printed: "", patterns: None, can_check_durability: true }
 }
 
@@ -72,7 +72,7 @@ fn results_after(change: impl FnOnce(&mut Scenario)) -> RealRun {
     let recorder = Arc::new(Recorder::new(directory.create_file("history.jsonl").unwrap()));
     plan.layout.can_check_durability = can_check_durability;
     plan.layout.output_patterns.extend(patterns.map(|patterns| (NodeId(1), parse_patterns(patterns))));
-    let outcome = Outcome { recorder, record, ending, checked };
+    let outcome = ExecutionOutcome { recorder, record, ending, checked };
     let record = conclude(outcome, &output, &plan, &directory, None, Commands::default()).unwrap();
 
     // In every scenario, the record on disk must agree with the returned record.

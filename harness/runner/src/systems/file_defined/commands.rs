@@ -9,7 +9,7 @@ use nemesis_net::Launch;
 use system_file::{CommandLine, FaultSpec, Files, Placeholders};
 
 use super::launcher::{Launcher, config_directory, own_values};
-use super::roster::{Role, Roster, Settings};
+use super::roster::{Role, Roster, SetValues};
 use crate::cluster::addresses::ClusterMap;
 use crate::cluster::custom_faults::CustomFault;
 use crate::cluster::interface::system::{Readiness, Stage};
@@ -118,7 +118,7 @@ pub(super) fn maintenance(
 
 /// Builds a node's start command. `passed_on` holds the `--set` values that are not options of the system
 /// file. They are appended as arguments.
-pub(super) fn start(command: &CommandLine, role: &Role, launcher: &Launcher, passed_on: Settings) -> Launch {
+pub(super) fn start(command: &CommandLine, role: &Role, launcher: &Launcher, passed_on: SetValues) -> Launch {
     let mut launch = on_node(command, role, launcher);
     if role.replaces_start() {
         launch.program = role.program(&launcher.search_path).expect("the role has a command");

@@ -38,7 +38,7 @@ use self::faults::SupportedFaults;
 use self::launcher::{Launcher, Launchers};
 use self::node_check::NodeCheck;
 use self::probe::{FileProbe, LeaderCheck, WithoutPort};
-use self::roster::{Role, Roster, Settings};
+use self::roster::{Role, Roster, SetValues};
 use self::running::ExternalRoles;
 use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::claims::Claims;
@@ -98,7 +98,7 @@ impl Described {
     pub(super) fn new(mut file: Description, source: String, lookup: &Lookup) -> Result<Described, Error> {
         let project = file.compose.as_ref().map(Project::load).transpose()?;
         let services = project.map(|project| Services::complete(&mut file, project)).transpose()?;
-        let roster = Roster::new(&file, None, &Settings::new(), &Lookup::default());
+        let roster = Roster::new(&file, None, &SetValues::new(), &Lookup::default());
         let roster = roster.map_err(|why| why.of(&file.name))?;
 
         let running = ExternalRoles::of(&file);
@@ -131,7 +131,7 @@ impl Described {
         })
     }
 
-    fn roster(&self, nodes: Option<u16>, settings: &Settings) -> Result<Roster, Error> {
+    fn roster(&self, nodes: Option<u16>, settings: &SetValues) -> Result<Roster, Error> {
         let roster = Roster::new(&self.file, nodes, settings, &self.lookup);
         roster.map_err(|why| why.of(&self.file.name))
     }
@@ -276,7 +276,7 @@ impl System for Described {
         check::plan(self, &self.roster_of(plan)?, plan)
     }
 
-    fn layout(&self, nodes: Option<u16>, settings: &Settings) -> Result<Layout, Error> {
+    fn layout(&self, nodes: Option<u16>, settings: &SetValues) -> Result<Layout, Error> {
         let roster = self.roster(nodes, settings)?;
         let client_role = &roster.roles[roster.client_role];
 

@@ -26,7 +26,7 @@ use crate::systems::{Lookup, catalogue, load};
 const MAX_DEPTH: usize = 4;
 
 /// The values of `--set`. A name may begin with a role or a node, as in `db:sync`.
-pub(super) type Settings = BTreeMap<String, String>;
+pub(super) type SetValues = BTreeMap<String, String>;
 
 /// The roles of a run, in startup order.
 pub(super) struct Roster {
@@ -144,7 +144,7 @@ impl Roster {
     pub(super) fn new(
         file: &Description,
         nodes: Option<u16>,
-        settings: &Settings,
+        settings: &SetValues,
         lookup: &Lookup,
     ) -> Result<Roster, ConfigError> {
         let mut roster = Roster::of_file(file, settings, 0)?;
@@ -163,7 +163,7 @@ impl Roster {
     }
 
     /// Collects the roles of a file, without assigning nodes yet.
-    fn of_file(file: &Description, settings: &Settings, depth: usize) -> Result<Roster, ConfigError> {
+    fn of_file(file: &Description, settings: &SetValues, depth: usize) -> Result<Roster, ConfigError> {
         let mut roster = Roster {
             roles: Vec::new(),
             client_role: 0,
@@ -197,7 +197,7 @@ impl Roster {
         &mut self,
         mut spec: RoleSpec,
         files: &Files,
-        settings: &Settings,
+        settings: &SetValues,
         depth: usize,
     ) -> Result<(), ConfigError> {
         self.needs.append(&mut spec.needs);
@@ -220,7 +220,7 @@ impl Roster {
             };
             return Err(ConfigError::UnknownSystem { name: name.clone(), hint });
         };
-        let layout = system.layout(None, &Settings::new()).expect("a bundled server has a default layout");
+        let layout = system.layout(None, &SetValues::new()).expect("a bundled server has a default layout");
         self.timeouts.start.get_or_insert(layout.timeouts.for_start());
         self.forgets |= layout.loses_data;
         spec.nodes.get_or_insert(layout.client_node_count());
@@ -238,7 +238,7 @@ impl Roster {
         &mut self,
         outer: RoleSpec,
         file: &Description,
-        settings: &Settings,
+        settings: &SetValues,
         depth: usize,
     ) -> Result<(), ConfigError> {
         if depth == MAX_DEPTH {
@@ -387,7 +387,7 @@ impl Roster {
     }
 
     /// Rejects invalid option values, and names that look like misspelled options.
-    fn check_settings(&self, settings: &Settings) -> Result<(), ConfigError> {
+    fn check_settings(&self, settings: &SetValues) -> Result<(), ConfigError> {
         let declared = self.options.keys().map(String::as_str).collect_vec();
         for (whole_name, value) in settings {
             let name = whole_name.split_once(':').map_or(whole_name.as_str(), |(_, name)| name);
@@ -434,10 +434,10 @@ impl Roster {
     /// other settings, which become arguments of the node's program.
     ///
     /// A setting without a role or node prefix is passed on only to the role that clients use.
-    pub(super) fn settings_of(&self, node: NodeId, settings: &Settings) -> (Settings, Settings) {
+    pub(super) fn settings_of(&self, node: NodeId, settings: &SetValues) -> (SetValues, SetValues) {
         let role = self.role_of(node);
         let is_client_role = role.nodes == self.roles[self.client_role].nodes;
-        let mut all: Settings =
+        let mut all: SetValues =
             self.options.iter().map(|(name, option)| (name.clone(), option.default.clone())).collect();
         all.extend(role.spec.set.clone());
 
@@ -468,7 +468,7 @@ mod tests {
         system = 'patroni'
         set = { sync = 'on' }";
 
-    fn settings(pairs: &[(&str, &str)]) -> Settings {
+    fn settings(pairs: &[(&str, &str)]) -> SetValues {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use system_file::Description;
 use workload::application::{Argument, Ops};
 
-use super::roster::Settings;
+use super::roster::SetValues;
 use crate::capture::Capture;
 use crate::error::Error;
 use crate::settings::secrets::Secrets;
@@ -36,7 +36,11 @@ pub(super) fn is_secret_option(file: &Description, setting: &str) -> bool {
 
 /// Returns the settings with each secret `env:NAME` value read from the environment, and registers all secret
 /// values in `secrets`. Fails if a required variable is not set.
-pub(super) fn resolve(file: &Description, settings: &Settings, secrets: &Secrets) -> Result<Settings, Error> {
+pub(super) fn resolve(
+    file: &Description,
+    settings: &SetValues,
+    secrets: &Secrets,
+) -> Result<SetValues, Error> {
     let read = |variable: &str| {
         let value = env::var(variable).map_err(|_| {
             Error::Plan(format!("{}: the environment variable {variable} is not set", file.name))

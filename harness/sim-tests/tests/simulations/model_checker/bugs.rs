@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::{env, fs};
 
-use model::{CI, Explorer, Failure, Limits, Move, Profile, RaftModel, Verdict, check, within};
+use model::{CI, Explorer, Limits, Move, Profile, RaftModel, RaftViolation, SearchVerdict, check, within};
 use raft::{Bug, Bugs};
 use stateright::Model as _;
 
@@ -44,7 +44,7 @@ fn describe(explorer: &Explorer, step: Move) -> String {
 
 /// Replays a case until a step isn't enabled. Returns the model, the steps taken, and any failure in the
 /// final state.
-fn replay(case: &Case, bugs: Bugs) -> (RaftModel, Vec<Move>, Option<Arc<Failure>>) {
+fn replay(case: &Case, bugs: Bugs) -> (RaftModel, Vec<Move>, Option<Arc<RaftViolation>>) {
     let explorer = Explorer(RaftModel::new(case.profile, bugs));
     let mut state = explorer.0.init_states().remove(0);
     let mut path = Vec::new();
@@ -69,7 +69,7 @@ fn recorded_steps_show_each_bug() {
                 "the steps no longer show {bug}. Unless a check has been weakened, this finds new ones:\n{SEARCH}"
             );
         };
-        let is_assertion = matches!(*failure, Failure::Asserted(..));
+        let is_assertion = matches!(*failure, RaftViolation::Asserted(..));
         assert!(!is_assertion, "{bug} only fails an assertion, which clients can't observe: {failure}");
         assert_eq!(replay(&case, Bugs::none()).2, None, "the steps of {bug} fail without the bug");
     }
@@ -82,7 +82,9 @@ fn search_finds_each_bug_in_its_profile() {
     let mut paragraphs = vec![comment];
     for Case { bug, profile, .. } in cases {
         let report = check(profile, Bugs::of([bug]), Limits { threads: 2, ..Limits::default() }, &|_| {});
-        let Verdict::Invalid { path, .. } = report.verdict else { panic!("{bug}: {:?}", report.verdict) };
+        let SearchVerdict::Invalid { path, .. } = report.verdict else {
+            panic!("{bug}: {:?}", report.verdict)
+        };
         let explorer = Explorer(report.model);
         let mut lines = vec![format!("{bug} in {}", profile.name)];
         lines.extend(path.into_iter().map(|step| describe(&explorer, step)));
@@ -138,6 +140,11 @@ fn profiles_without_bugs_have_no_violation() {
         Limits { threads: 2, states: Some(crate::model_checker::states(100_000)), ..Limits::default() };
     for profile in CI {
         let report = check(*profile, Bugs::none(), limits, &|_| {});
-        assert!(!matches!(report.verdict, Verdict::Invalid { .. }), "{}: {:?}", profile.name, report.verdict);
+        assert!(
+            !matches!(report.verdict, SearchVerdict::Invalid { .. }),
+            "{}: {:?}",
+            profile.name,
+            report.verdict
+        );
     }
 }

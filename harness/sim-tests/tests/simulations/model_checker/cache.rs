@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use cache::Bug;
 use model::cache_model::{CI, CacheModel, Profile, Step, replay, walk};
-use model::{Limits, Verdict, check_model};
+use model::{Limits, SearchVerdict, check_model};
 use raft::Bugs;
 
 fn recorded() -> Vec<(Bug, Profile, Vec<Step>)> {
@@ -68,7 +68,7 @@ fn profiles_without_bugs_have_no_violation() {
         let limits =
             Limits { threads: 2, states: Some(crate::model_checker::states(20_000)), ..Limits::default() };
         let (verdict, ..) = check_model(&model, limits, &|_| {});
-        assert!(!matches!(verdict, Verdict::Invalid { .. }), "{}: {verdict:?}", profile.name);
+        assert!(!matches!(verdict, SearchVerdict::Invalid { .. }), "{}: {verdict:?}", profile.name);
     }
     let walks = walk(
         Bugs::none(),

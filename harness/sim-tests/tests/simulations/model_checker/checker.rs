@@ -6,8 +6,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use model::{
-    Bounds, Budget, CI, DEEP, Limit, Limits, Milestone, Outcome, Profile, RaftModel, Unknown, Verdict, check,
-    search,
+    Bounds, Budget, CI, DEEP, Limit, Limits, Milestone, Profile, RaftModel, SearchOutcome, SearchVerdict,
+    Unknown, check, search,
 };
 use raft::Bugs;
 use stateright::{Checker as _, Model};
@@ -33,7 +33,7 @@ fn small(name: &str) -> Profile {
     Profile { budget, must_reach: &[], ..profile }
 }
 
-fn states(profile: Profile, bugs: Bugs, threads: usize) -> (Verdict, u64, u64) {
+fn states(profile: Profile, bugs: Bugs, threads: usize) -> (SearchVerdict, u64, u64) {
     let report = check(profile, bugs, Limits { threads, ..Limits::default() }, &|_| {});
     (report.verdict, report.figures.unique, report.figures.generated)
 }
@@ -67,10 +67,10 @@ impl Model for Counter {
 #[test]
 fn search_visits_every_state_and_finds_a_shortest_path() {
     let (outcome, figures) = search(&Counter { end: 200 }, Limits::default(), &|_| {});
-    assert_eq!(outcome, Outcome::Exhausted);
+    assert_eq!(outcome, SearchOutcome::Exhausted);
     assert_eq!((figures.unique, figures.depth), (102, 51));
     let (outcome, _) = search(&Counter { end: 101 }, Limits::default(), &|_| {});
-    let Outcome::Broken(path) = outcome else { panic!("{outcome:?}") };
+    let SearchOutcome::Broken(path) = outcome else { panic!("{outcome:?}") };
     assert_eq!(path.len(), 51);
     assert_eq!(path.iter().sum::<u32>(), 101);
 }
@@ -78,7 +78,7 @@ fn search_visits_every_state_and_finds_a_shortest_path() {
 #[test]
 fn violation_in_the_initial_state_has_an_empty_path() {
     let (outcome, _) = search(&Counter { end: 0 }, Limits::default(), &|_| {});
-    assert_eq!(outcome, Outcome::Broken(Vec::new()));
+    assert_eq!(outcome, SearchOutcome::Broken(Vec::new()));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn stopped_search_says_why() {
         (Limits { stop: &asked, ..Limits::default() }, Limit::Interrupted),
     ] {
         let report = check(profile("elections"), Bugs::none(), limits, &|_| {});
-        assert_eq!(report.verdict, Verdict::Unknown(Unknown::Stopped(why)));
+        assert_eq!(report.verdict, SearchVerdict::Unknown(Unknown::Stopped(why)));
     }
 }
 
@@ -117,7 +117,7 @@ fn stateright_visits_the_same_states() {
         assert!(theirs.is_done() && theirs.discoveries().is_empty(), "{name}");
         // Call `search` directly, because `check` may search twice.
         let (outcome, ours) = search(&RaftModel::new(small(name), Bugs::none()), Limits::default(), &|_| {});
-        assert_eq!(outcome, Outcome::Exhausted, "{name}");
+        assert_eq!(outcome, SearchOutcome::Exhausted, "{name}");
         assert_eq!(ours.unique, theirs.unique_state_count() as u64, "{name}");
         // `stateright` counts the initial state as a step.
         assert_eq!(ours.generated + 1, theirs.state_count() as u64, "{name}");
@@ -128,7 +128,7 @@ fn stateright_visits_the_same_states() {
 fn result_does_not_depend_on_threads() {
     let one = states(small("crashing-writes"), Bugs::none(), 1);
     assert_eq!(one, states(small("crashing-writes"), Bugs::none(), 4));
-    assert_eq!(one.0, Verdict::Valid);
+    assert_eq!(one.0, SearchVerdict::Valid);
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn unreached_milestone_is_not_valid() {
     let (verdict, ..) = states(wide, Bugs::none(), 1);
     assert_eq!(
         verdict,
-        Verdict::Unknown(Unknown::Unreached(vec![Milestone::TwoLeaders])),
+        SearchVerdict::Unknown(Unknown::Unreached(vec![Milestone::TwoLeaders])),
         "with one election"
     );
 }
@@ -181,12 +181,12 @@ mod with_bugs {
                     limits,
                     &|_| {},
                 );
-                let steps = |outcome: &Outcome<_>| match outcome {
-                    Outcome::Broken(path) => Some(path.len()),
-                    Outcome::Exhausted | Outcome::Stopped(_) => None,
+                let steps = |outcome: &SearchOutcome<_>| match outcome {
+                    SearchOutcome::Broken(path) => Some(path.len()),
+                    SearchOutcome::Exhausted | SearchOutcome::Stopped(_) => None,
                 };
                 let (with_steps, without_steps) = (steps(&with.0), steps(&without.0));
-                let ran_out = |outcome: &Outcome<_>| matches!(outcome, Outcome::Stopped(_));
+                let ran_out = |outcome: &SearchOutcome<_>| matches!(outcome, SearchOutcome::Stopped(_));
                 if ran_out(&with.0) || ran_out(&without.0) {
                     continue;
                 }
@@ -205,12 +205,12 @@ mod with_bugs {
         let profile = Profile { observe_messages: false, ..profile("elections") };
         let limits = Limits { threads: 2, ..Limits::default() };
         let sound = RaftModel::new(profile, Bugs::none());
-        assert_eq!(search(&sound, limits, &|_| {}).0, Outcome::Exhausted);
+        assert_eq!(search(&sound, limits, &|_| {}).0, SearchOutcome::Exhausted);
         assert!(sound.removes_stale_messages() && sound.stale_removal_is_sound());
         let model = RaftModel::new(profile, Bugs::of([Bug::CountOldAnswers]));
         assert_eq!(
             search(&model, limits, &|_| {}).0,
-            Outcome::Exhausted,
+            SearchOutcome::Exhausted,
             "the message that shows the bug was removed"
         );
         assert!(!model.stale_removal_is_sound());
@@ -235,9 +235,9 @@ mod with_bugs {
             let profile = Profile { in_order: true, ..profile("elections") };
             let (renamed, fewer, _) = states(profile, bugs, 2);
             let (any, more, _) = states(after_setup(profile), bugs, 2);
-            let steps = |verdict: &Verdict| match verdict {
-                Verdict::Invalid { path, .. } => Some(path.len()),
-                Verdict::Valid | Verdict::Unknown(_) => None,
+            let steps = |verdict: &SearchVerdict| match verdict {
+                SearchVerdict::Invalid { path, .. } => Some(path.len()),
+                SearchVerdict::Valid | SearchVerdict::Unknown(_) => None,
             };
             assert_eq!(steps(&renamed), steps(&any));
             assert!(fewer < more, "{fewer} and {more}");

@@ -3,16 +3,16 @@
 
 use nemesis::Kind;
 use raft::{Bug, Bugs, Property};
-use sim::{Breach, Plan, RunOutcome};
+use sim::{Breach, Plan, SimOutcome};
 
 use crate::simulator::stored_seeds::replay;
 
 /// Replays a stored failing seed with this bug and all fault kinds, and returns the violation.
 fn violation(bug: Bug) -> Breach {
     let plan = Plan { kinds: Kind::SIMULATED.to_vec(), bugs: Bugs::of([bug]), ..Plan::default() };
-    let failure = |seed| Some(plan.run(seed).outcome).filter(RunOutcome::is_failure);
+    let failure = |seed| Some(plan.run(seed).outcome).filter(SimOutcome::is_failure);
     match replay(&format!("execution, {bug}"), failure) {
-        RunOutcome::Broken(breach) => breach,
+        SimOutcome::Broken(breach) => breach,
         other => panic!("{bug} should be detected as a violation, not as {other:?}"),
     }
 }

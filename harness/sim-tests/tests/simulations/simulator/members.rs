@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use nemesis::{Kind, Span};
-use sim::{Coverage, Plan, RunOptions, RunOutcome, RunResult, Settings};
+use sim::{Coverage, Plan, RunOptions, RunResult, SimOutcome, SimSettings};
 
-fn run(plan: &Plan, seed: u64, adjust: impl FnOnce(&mut Settings)) -> RunResult {
+fn run(plan: &Plan, seed: u64, adjust: impl FnOnce(&mut SimSettings)) -> RunResult {
     let mut config = plan.config(seed);
     adjust(&mut config.settings);
     plan.run_with(&config, RunOptions::none())
 }
 
-fn often(settings: &mut Settings) {
+fn often(settings: &mut SimSettings) {
     settings.operator_interval = Some(Span::millis(1_500));
     settings.snapshots = Some((25, 5, 20, 2_000));
 }
@@ -50,7 +50,7 @@ fn node_with_damaged_disk_returns_as_new_member() {
     let plan = Plan { kinds: vec![Kind::BitFlip], nodes: 3, ..Plan::default() };
     let seeds = crate::simulator::seeds(40);
     let damaged = (0..seeds).filter(|seed| {
-        let calm = |settings: &mut Settings| settings.operator_interval = Some(Span::seconds(1_000));
+        let calm = |settings: &mut SimSettings| settings.operator_interval = Some(Span::seconds(1_000));
         let run = run(&plan, *seed, calm);
         assert!(!run.outcome.is_failure(), "seed {seed}: {}", run.outcome);
         if run.coverage.startup_errors == 0 {
@@ -69,7 +69,7 @@ fn orderly_restart_loses_nothing() {
     let mut restarts = 0;
     for seed in 0..seeds {
         let run = run(&plan, seed, |settings| settings.operator_interval = None);
-        assert_eq!(run.outcome, RunOutcome::Passed, "seed {seed}");
+        assert_eq!(run.outcome, SimOutcome::Passed, "seed {seed}");
         // A clean restart can't tear a write. Allow torn tails only after a log truncation, because truncated
         // entries that were partly overwritten look like a torn write.
         let met = &run.coverage;

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use nemesis::Kind;
 use raft::Bugs;
-use sim::{Plan, PowerCut, RunOptions, RunOutcome, RunResult, Settings};
+use sim::{Plan, PowerCut, RunOptions, RunResult, SimOutcome, SimSettings};
 
 fn plan() -> Plan {
     Plan { nodes: 3, concurrency: 3, rate: 40.0, time_limit: Duration::from_secs(2), ..Plan::default() }
 }
 
 /// Runs a simulation in which `node` loses power after `calls` disk calls.
-fn cut(plan: &Plan, settings: &Settings, seed: u64, node: u16, calls: u64) -> RunResult {
+fn cut(plan: &Plan, settings: &SimSettings, seed: u64, node: u16, calls: u64) -> RunResult {
     let mut config = plan.config(seed);
     config.settings = settings.clone();
     config.power_cut = Some(PowerCut { node, calls });
@@ -24,8 +24,8 @@ fn cut(plan: &Plan, settings: &Settings, seed: u64, node: u16, calls: u64) -> Ru
 }
 
 /// Returns settings with small log segments, so that a short run fills several of them.
-fn settings(zeros_ahead: u64) -> Settings {
-    Settings { segment_size: 1024, zeros_ahead, ..Settings::plain() }
+fn settings(zeros_ahead: u64) -> SimSettings {
+    SimSettings { segment_size: 1024, zeros_ahead, ..SimSettings::plain() }
 }
 
 /// CI cuts the power at every third disk call of each node, with one seed. Nightly CI cuts it at every call,
@@ -39,7 +39,7 @@ fn power_cut_during_disk_call_is_survived() {
         let mut config = plan.config(seed);
         config.settings = settings.clone();
         let whole = plan.run_with(&config, RunOptions::none());
-        assert_eq!(whole.outcome, RunOutcome::Passed);
+        assert_eq!(whole.outcome, SimOutcome::Passed);
         assert!(whole.coverage.elections > 0 && whole.counts.ok > 20, "{:?}", whole.counts);
         for (node, calls) in (1..).zip(&whole.disk_calls) {
             assert!(*calls > 100, "n{node} made only {calls} calls");
@@ -49,7 +49,7 @@ fn power_cut_during_disk_call_is_survived() {
                 let run = cut(&plan, &settings, seed, node, call);
                 assert_eq!(
                     run.outcome,
-                    RunOutcome::Passed,
+                    SimOutcome::Passed,
                     "seed {seed}, n{node} without power at call {call} of {calls}"
                 );
                 assert_eq!(run.coverage.restarts, 1, "n{node} at call {call}");
@@ -67,7 +67,7 @@ fn power_cut_during_recovery_is_survived() {
         let mut config = plan.config(seed);
         config.settings.power_cut_again = 60;
         let run = plan.run_with(&config, RunOptions::none());
-        assert_eq!(run.outcome, RunOutcome::Passed, "seed {seed}");
+        assert_eq!(run.outcome, SimOutcome::Passed, "seed {seed}");
         run.coverage
     });
     let coverage: Vec<_> = runs.collect();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use nemesis::Kind;
 use raft::script::play;
 use raft::{Bug, Bugs};
-use sim::{Breach, NoScript, Plan, RunOutcome, Shrunk};
+use sim::{Breach, NoScript, Plan, Shrunk, SimOutcome};
 
 use crate::simulator::stored_seeds::replay;
 
@@ -28,7 +28,7 @@ fn stored_failure_is_reproduced_by_script() {
         replay("script, ack-before-quorum", |seed| plan.run(seed).outcome.is_failure().then_some(seed));
     let never = AtomicBool::new(false);
     let small = plan.shrink(seed, &mut |_, _, _| {}, &never).unwrap();
-    let RunOutcome::Broken(Breach::Invariant(violation)) = &small.recorded.result.outcome else {
+    let SimOutcome::Broken(Breach::Invariant(violation)) = &small.recorded.result.outcome else {
         panic!("{}", small.recorded.result.outcome);
     };
     let played = play(&small.script(&never).unwrap()).unwrap();
@@ -48,7 +48,7 @@ fn bugs_of_the_core_are_reproduced_by_scripts() {
     ] {
         let mut found = 0;
         for small in minimized(bug, vec![kind, Kind::Kill]).take(3) {
-            let RunOutcome::Broken(Breach::Invariant(violation)) = &small.recorded.result.outcome else {
+            let SimOutcome::Broken(Breach::Invariant(violation)) = &small.recorded.result.outcome else {
                 panic!("{bug}: {}", small.recorded.result.outcome);
             };
             let script = match small.script(&AtomicBool::new(false)) {

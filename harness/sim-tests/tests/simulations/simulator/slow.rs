@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use nemesis::{NodeId, Nodes, Schedule};
-use sim::{Plan, RunOptions, Settings};
+use sim::{Plan, RunOptions, SimSettings};
 
 /// n3 is cut off for a minute, and then gets one entry at a time, each with a slow sync.
 #[test]
@@ -13,7 +13,7 @@ fn slow_catch_up_is_not_a_failure() {
     let schedule = Some(Schedule::parse_simulated(cut, &nodes).unwrap());
     let plan = Plan { nodes: 3, rate: 30.0, time_limit: Duration::from_mins(1), schedule, ..Plan::default() };
     let mut config = plan.config(1);
-    config.settings = Settings { append: 1, window: 1, sync: 50_000_000, ..Settings::plain() };
+    config.settings = SimSettings { append: 1, window: 1, sync: 50_000_000, ..SimSettings::plain() };
     let run = plan.run_with(&config, RunOptions::none());
     assert!(!run.outcome.is_failure(), "{}", run.outcome);
     assert!(run.lasted > 85_000_000_000, "n3 was too fast to show anything: {} ns", run.lasted);
@@ -31,7 +31,7 @@ fn slow_catch_up_before_any_commit_is_not_a_failure() {
     let plan = Plan { nodes: 3, rate: 30.0, time_limit: Duration::from_mins(1), schedule, ..Plan::default() };
     let runs = (0..6).map(|seed| {
         let mut config = plan.config(seed);
-        config.settings = Settings { append: 1, window: 1, sync: 50_000_000, ..Settings::plain() };
+        config.settings = SimSettings { append: 1, window: 1, sync: 50_000_000, ..SimSettings::plain() };
         plan.run_with(&config, RunOptions::none())
     });
     let mut waited = 0;

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use nemesis::Kind;
-use sim::{Coverage, Plan, PowerCut, RunOptions, RunOutcome, RunResult, Settings};
+use sim::{Coverage, Plan, PowerCut, RunOptions, RunResult, SimOutcome, SimSettings};
 
 use crate::simulator::stored_seeds::replay;
 
 /// Settings for frequent snapshots and a short log, so that a node needs a snapshot after even a brief
-/// outage. See `Settings::snapshots` for the fields.
+/// outage. See `SimSettings::snapshots` for the fields.
 const OFTEN: Option<(u64, u64, u64, usize)> = Some((25, 5, 20, 400));
 
-fn run(plan: &Plan, seed: u64, adjust: impl FnOnce(&mut Settings), cut: Option<PowerCut>) -> RunResult {
+fn run(plan: &Plan, seed: u64, adjust: impl FnOnce(&mut SimSettings), cut: Option<PowerCut>) -> RunResult {
     let mut config = plan.config(seed);
     config.settings.snapshots = OFTEN;
     adjust(&mut config.settings);
@@ -53,7 +53,7 @@ fn snapshots_are_safe_under_faults() {
 #[test]
 fn older_snapshot_replaces_fetch_from_lost_node() {
     let plan = Plan { kinds: KINDS.to_vec(), ..Plan::default() };
-    assert_eq!(run(&plan, 115, |_| {}, None).outcome, RunOutcome::Passed);
+    assert_eq!(run(&plan, 115, |_| {}, None).outcome, SimOutcome::Passed);
 }
 
 /// Cuts the power at every third disk call of each node, while the nodes take frequent snapshots.
@@ -61,16 +61,16 @@ fn older_snapshot_replaces_fetch_from_lost_node() {
 fn power_cut_during_disk_call_is_survived_with_snapshots() {
     let plan =
         Plan { nodes: 3, concurrency: 3, rate: 60.0, time_limit: Duration::from_secs(2), ..Plan::default() };
-    let plain = |settings: &mut Settings| {
-        *settings = Settings { segment_size: 1024, snapshots: OFTEN, ..Settings::plain() };
+    let plain = |settings: &mut SimSettings| {
+        *settings = SimSettings { segment_size: 1024, snapshots: OFTEN, ..SimSettings::plain() };
     };
     let whole = run(&plan, 7, plain, None);
-    assert_eq!(whole.outcome, RunOutcome::Passed);
+    assert_eq!(whole.outcome, SimOutcome::Passed);
     assert!(whole.coverage.snapshots >= 6 && whole.coverage.compactions >= 6, "{:?}", whole.coverage);
     for (node, calls) in (1..).zip(&whole.disk_calls) {
         for call in (0..*calls).filter(|call| call % 3 == u64::from(node) % 3) {
             let run = run(&plan, 7, plain, Some(PowerCut { node, calls: call }));
-            assert_eq!(run.outcome, RunOutcome::Passed, "n{node} without power at call {call} of {calls}");
+            assert_eq!(run.outcome, SimOutcome::Passed, "n{node} without power at call {call} of {calls}");
         }
     }
 }

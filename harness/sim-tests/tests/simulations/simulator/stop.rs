@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use sim::{Plan, RunOutcome, sweep};
+use sim::{Plan, SimOutcome, sweep};
 
 /// Returns a plan for a year-long run, which in practice only ends when it is stopped.
 fn long() -> Plan {
@@ -13,7 +13,7 @@ fn long() -> Plan {
 #[test]
 fn run_and_sweep_end_when_stopped_before() {
     let stop = AtomicBool::new(true);
-    assert_eq!(long().run_until(1, &stop).outcome, RunOutcome::Stopped);
+    assert_eq!(long().run_until(1, &stop).outcome, SimOutcome::Stopped);
     let swept = sweep(&long(), 0..4, &mut |_| {}, &stop);
     assert!(swept.stopped && swept.table.runs == 0 && swept.failed.is_none());
 }
@@ -26,7 +26,7 @@ fn run_in_progress_is_stopped() {
         stop.store(true, Ordering::Relaxed);
         running.join().unwrap()
     });
-    assert_eq!(run.outcome, RunOutcome::Stopped);
+    assert_eq!(run.outcome, SimOutcome::Stopped);
     assert!(Duration::from_nanos(run.lasted) < Duration::from_hours(24 * 365));
 }
 

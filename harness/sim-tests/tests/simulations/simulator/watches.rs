@@ -6,7 +6,7 @@ use kv::Bug;
 use nemesis::Kind;
 use raft::Bugs;
 use sim::bug_search::Visibility;
-use sim::{Plan, RunOptions, RunOutcome, System};
+use sim::{Plan, RunOptions, SimOutcome, System};
 use workload::registry;
 
 use crate::simulator::events::swept;
@@ -60,7 +60,7 @@ fn assert_found(bug: Bug, workload: &str, visibility: Visibility, expected: &str
     let outcome = replay(&format!("bug of kv, {bug}"), |seed| {
         let options = RunOptions::none();
         let options = if visibility == Visibility::BlackBox { options.black_box() } else { options };
-        Some(plan.run_with(&plan.config(seed), options).outcome).filter(RunOutcome::is_failure)
+        Some(plan.run_with(&plan.config(seed), options).outcome).filter(SimOutcome::is_failure)
     });
     assert!(outcome.to_string().contains(expected), "{bug}: {outcome}");
 }

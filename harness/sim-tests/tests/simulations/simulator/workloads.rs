@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use nemesis::Kind;
-use sim::{Plan, RunOptions, RunOutcome, System};
+use sim::{Plan, RunOptions, SimOutcome, System};
 use workload::registry;
 
 use crate::simulator::stored_seeds::replay;
@@ -22,7 +22,7 @@ fn assert_detected(system: System, workload: &str, bug: &str, faults: &[Kind]) {
     // Accept only an invalid history. Other failures, such as a halted node, don't show that the workload's
     // checker works.
     let outcome = |seed| plan.run_with(&plan.config(seed), RunOptions::none().black_box()).outcome;
-    let is_detected = |seed| matches!(outcome(seed), RunOutcome::Invalid(_)).then_some(());
+    let is_detected = |seed| matches!(outcome(seed), SimOutcome::Invalid(_)).then_some(());
     replay(&format!("clients of {workload}, {bug}"), is_detected);
 }
 

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cache::replication::{Node, Outcome, Progress, Wait};
+use cache::replication::{CommandOutcome, Node, Progress, Wait};
 use cache::tracking::{ClientId, Notice, Repeats, Tracking};
 use cache::{Command, Millis};
 use litemap::LiteMap;
@@ -111,7 +111,7 @@ impl CachingClient {
         let shard = node.shard_of(&key);
         let mut answer = Vec::new();
         let outcome = node.execute(command.clone(), now.1, &mut answer);
-        let (Outcome::Replied(Some(wait)), Some(since)) = (outcome, node.term(shard)) else { return };
+        let (CommandOutcome::Replied(Some(wait)), Some(since)) = (outcome, node.term(shard)) else { return };
         self.changed(node);
         self.tracking.executes(CLIENT, &command);
         if answer.starts_with(b"$") && !answer.starts_with(b"$-") {

@@ -12,7 +12,7 @@ use replica::{Call, Sessions};
 use super::process::CacheProcess;
 use super::{ClientCommand, SHARDS, situations};
 use crate::checks::digest::Digest;
-use crate::run::settings::Settings;
+use crate::run::settings::SimSettings;
 use crate::system::{Machine, Removal};
 
 /// The cluster map's state machine, wrapped to record the first change that violates a map invariant.
@@ -115,11 +115,11 @@ impl Machine for Cluster {
     type Background = ();
     type Second = CacheProcess;
 
-    fn situations(settings: &Settings) -> &'static [&'static str] {
+    fn situations(settings: &SimSettings) -> &'static [&'static str] {
         situations::all(settings.cache.is_some_and(|cache| cache.window.is_some()))
     }
 
-    fn initial(_: &Settings, bugs: raft::Bugs) -> Cluster {
+    fn initial(_: &SimSettings, bugs: raft::Bugs) -> Cluster {
         Cluster { machine: map::Machine::new(SHARDS, bugs), violation: None }
     }
 

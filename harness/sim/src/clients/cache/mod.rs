@@ -83,22 +83,22 @@ impl<W: Commands + Clone, const DRAINS: bool> Simulated for CacheWorkload<W, DRA
         key: Option<&Key>,
         asked: usize,
         changes: bool,
-        outcome: replica::Outcome<Reply>,
+        outcome: replica::CallOutcome<Reply>,
         _: Option<Responder<'_, Cluster>>,
     ) -> Result<Next<Self>, InvalidResponse> {
         let response = match outcome {
-            replica::Outcome::Done(Reply::Answer(response)) => response,
-            replica::Outcome::Done(Reply::Closed) => {
+            replica::CallOutcome::Done(Reply::Answer(response)) => response,
+            replica::CallOutcome::Done(Reply::Closed) => {
                 return Ok(Next::Over(unanswered(changes, "the connection was closed".to_owned())));
             }
-            replica::Outcome::Done(Reply::Relay(primary)) if asked == 1 => {
+            replica::CallOutcome::Done(Reply::Relay(primary)) if asked == 1 => {
                 return Ok(Next::Elsewhere(primary, self.call(op, key), asked + 1));
             }
-            replica::Outcome::Done(Reply::Relay(_)) => {
+            replica::CallOutcome::Done(Reply::Relay(_)) => {
                 return Ok(Next::Over(Outcome::Fail("relayed to a node that is not the primary".to_owned())));
             }
-            replica::Outcome::Failed(why) => return Ok(Next::Over(Outcome::Fail(why.to_string()))),
-            replica::Outcome::Unknown(why) => {
+            replica::CallOutcome::Failed(why) => return Ok(Next::Over(Outcome::Fail(why.to_string()))),
+            replica::CallOutcome::Unknown(why) => {
                 return Ok(Next::Over(unanswered(changes, why.to_string())));
             }
             other => return Err(InvalidResponse(format!("{other:?}"))),

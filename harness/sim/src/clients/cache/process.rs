@@ -13,7 +13,7 @@ use cache::events::Classes;
 use cache::map::{Incarnation, Machine, Map, Shard};
 use cache::placement::Strategy;
 use cache::policy::Policy;
-use cache::replication::{self, Hello, MessageError, Outcome, Progress, Wait};
+use cache::replication::{self, CommandOutcome, Hello, MessageError, Progress, Wait};
 use cache::timers::Timers;
 use cache::{Command, Millis};
 use litemap::LiteMap;
@@ -146,7 +146,7 @@ impl CacheProcess {
             if let Some(primary) = self.node.map().shards[0].primary
                 && primary != self.node.id()
             {
-                return out.reply.push((call, replica::Outcome::Done(Reply::Relay(primary))));
+                return out.reply.push((call, replica::CallOutcome::Done(Reply::Relay(primary))));
             }
             if let Some(key) = key {
                 databases::write(&mut self.node, key, self.pass, now.1);
@@ -194,10 +194,10 @@ impl CacheProcess {
         let since = self.node.term(shard);
         let mut response = Vec::new();
         match self.node.execute(command, time, &mut response) {
-            Outcome::Replied(_) if blocked.is_some() && response == b"*-1\r\n" => {
+            CommandOutcome::Replied(_) if blocked.is_some() && response == b"*-1\r\n" => {
                 self.blocked.extend(blocked);
             }
-            Outcome::Replied(wait) => {
+            CommandOutcome::Replied(wait) => {
                 let of =
                     ResponseState { shard, since: since.unwrap_or_default(), record: 0, pass: self.pass };
                 let answer = Bytes::from(response);
@@ -207,10 +207,10 @@ impl CacheProcess {
                     // Record the response for the invariant checks, unless it is an error, which depends on
                     // no data.
                     self.answered.extend(since.filter(|_| !answer.starts_with(b"-")).map(|_| of));
-                    out.reply.push((call, replica::Outcome::Done(Reply::Answer(answer))));
+                    out.reply.push((call, replica::CallOutcome::Done(Reply::Answer(answer))));
                 }
             }
-            Outcome::Later(command) => self.parked.push((call, command, now)),
+            CommandOutcome::Later(command) => self.parked.push((call, command, now)),
         }
     }
 
@@ -220,7 +220,7 @@ impl CacheProcess {
         for (call, command, since) in mem::take(&mut self.parked) {
             if now.0.saturating_sub(since) > PARKED {
                 let response = Bytes::from_static(b"-CLUSTERDOWN No node could take over this slot\r\n");
-                out.reply.push((call, replica::Outcome::Done(Reply::Answer(response))));
+                out.reply.push((call, replica::CallOutcome::Done(Reply::Answer(response))));
                 continue;
             }
             let before = self.parked.len();
@@ -258,7 +258,7 @@ impl CacheProcess {
                 }
                 Progress::Waiting | Progress::Void => Reply::Closed,
             };
-            out.reply.push((held.call, replica::Outcome::Done(reply)));
+            out.reply.push((held.call, replica::CallOutcome::Done(reply)));
         }
     }
 
@@ -359,7 +359,7 @@ impl CacheProcess {
                 Ok(command) => self.accept(call, command, now, out),
                 Err(rejected) => {
                     let response = format!("-{rejected}\r\n").into();
-                    out.reply.push((call, replica::Outcome::Done(Reply::Answer(response))));
+                    out.reply.push((call, replica::CallOutcome::Done(Reply::Answer(response))));
                 }
             }
         }

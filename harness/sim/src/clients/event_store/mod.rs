@@ -28,7 +28,7 @@ use workload::Events;
 use workload::store::{InvalidResponse, unanswered};
 
 use crate::checks::digest::Digest;
-use crate::run::settings::Settings;
+use crate::run::settings::SimSettings;
 use crate::system::{Machine, Next, Responder, Simulated};
 
 use self::on_disk::{OnDisk, ReadError};
@@ -44,7 +44,7 @@ impl Machine for Store {
     type Background = Server;
     type Second = ();
 
-    fn situations(settings: &Settings) -> &'static [&'static str] {
+    fn situations(settings: &SimSettings) -> &'static [&'static str] {
         match settings.event_store {
             Some(EventStoreSettings { skips: true, .. }) => &[SKIPPED],
             Some(EventStoreSettings { deletes: true, .. }) => &deletions::ALL,
@@ -53,7 +53,7 @@ impl Machine for Store {
     }
 
     /// Creates an empty store. If the run takes frequent snapshots, the store also uses small event files.
-    fn initial(settings: &Settings, bugs: Bugs) -> Store {
+    fn initial(settings: &SimSettings, bugs: Bugs) -> Store {
         let limits = settings.snapshots.map(|(events, ..)| Limits { events, bytes: settings.segment_size });
         limits.map_or_else(Store::new, Store::with).with_bugs(bugs)
     }
@@ -248,19 +248,19 @@ impl Simulated for Events {
         key: Option<&Key>,
         open: Open,
         changes: bool,
-        outcome: replica::Outcome<Reply>,
+        outcome: replica::CallOutcome<Reply>,
         responder: Option<Responder<'_, Store>>,
     ) -> Result<Next<Self>, InvalidResponse> {
         let is_look = matches!(open, Open::Looking { .. });
         let reply = match outcome {
-            replica::Outcome::Done(reply) => reply,
+            replica::CallOutcome::Done(reply) => reply,
             // A failed call normally means that the op had no effect. But if the call was the read that
             // follows a rejected append, the append's outcome is still unknown.
-            replica::Outcome::Failed(why) if !is_look => {
+            replica::CallOutcome::Failed(why) if !is_look => {
                 return Ok(Next::Over(Outcome::Fail(why.to_string())));
             }
-            replica::Outcome::Failed(why) => return Ok(Next::Over(Outcome::Info(why.to_string()))),
-            replica::Outcome::Unknown(why) => {
+            replica::CallOutcome::Failed(why) => return Ok(Next::Over(Outcome::Info(why.to_string()))),
+            replica::CallOutcome::Unknown(why) => {
                 return Ok(Next::Over(unanswered(changes || is_look, why.to_string())));
             }
             other => return Err(InvalidResponse(format!("{other:?}"))),

@@ -259,7 +259,7 @@ impl Simulated for Transfers {
         key: Option<&Key>,
         open: Open,
         changes: bool,
-        outcome: replica::Outcome<Reply>,
+        outcome: replica::CallOutcome<Reply>,
         responder: Option<Responder<'_, Store>>,
     ) -> Result<Next<Self>, InvalidResponse> {
         let is_transfer = matches!(op, Op::Transfer(_));
@@ -271,9 +271,9 @@ impl Simulated for Transfers {
             (_, Open::Creating) => {
                 return Ok(Next::Again(Call::Read(()), Open::Sent));
             }
-            (replica::Outcome::Done(reply), open) => (reply, open),
-            (replica::Outcome::Failed(why), _) => return Ok(Next::Over(Outcome::Fail(why.to_string()))),
-            (replica::Outcome::Unknown(why), _) => {
+            (replica::CallOutcome::Done(reply), open) => (reply, open),
+            (replica::CallOutcome::Failed(why), _) => return Ok(Next::Over(Outcome::Fail(why.to_string()))),
+            (replica::CallOutcome::Unknown(why), _) => {
                 return Ok(Next::Over(unanswered(changes && is_transfer, why.to_string())));
             }
             (other, _) => return Err(InvalidResponse(format!("{other:?}"))),

@@ -5,7 +5,7 @@
 //! to the leader.
 
 use checker::Checker;
-use events::group::{Change, Definition, GroupId, Settings, Start, Strategy};
+use events::group::{Change, Definition, GroupId, GroupSettings, Start, Strategy};
 use events::{Command, Condition, Expected, MultiAppend, NewEvent, Reply, State, Store, View};
 use history::{Completion, Invocation, Key, Operation as _, Outcome};
 use raft::Bugs;
@@ -55,14 +55,14 @@ fn group_id() -> GroupId {
 /// Creates a group that checkpoints often, so that a failover exposes an incorrect checkpoint.
 fn new_group(rng: &mut impl RngExt) -> Change {
     let strategies = [Strategy::RoundRobin, Strategy::DispatchToSingle, Strategy::Pinned];
-    let settings = Settings {
+    let settings = GroupSettings {
         start: Start::At(0),
         resolves_links: true,
         strategy: *strategies.choose(rng).expect("there are strategies"),
         timeout_ms: 1000,
         max_retries: 2,
         checkpoint_after_ms: 100,
-        ..Settings::default()
+        ..GroupSettings::default()
     };
     Change::Create { definition: Definition::new(group_id(), settings), start: 0 }
 }
@@ -104,16 +104,16 @@ impl<W: Workload + Clone> Simulated for OnGroup<W> {
         _: Option<&Key>,
         open: Open,
         _: bool,
-        outcome: replica::Outcome<Reply>,
+        outcome: replica::CallOutcome<Reply>,
         responder: Option<Responder<'_, Store>>,
     ) -> Result<Next<Self>, InvalidResponse> {
         let reply = match (outcome, &open) {
-            (replica::Outcome::Done(reply), _) => reply,
-            (replica::Outcome::Failed(why), _) => {
+            (replica::CallOutcome::Done(reply), _) => reply,
+            (replica::CallOutcome::Failed(why), _) => {
                 let is_begun = matches!(open, Open::Enqueuing { is_begun: true, .. });
                 return Ok(Next::Over(unanswered(is_begun, why.to_string())));
             }
-            (replica::Outcome::Unknown(why), _) => {
+            (replica::CallOutcome::Unknown(why), _) => {
                 return Ok(Next::Over(unanswered(matches!(open, Open::Enqueuing { .. }), why.to_string())));
             }
             (other, _) => return Err(InvalidResponse(format!("{other:?}"))),

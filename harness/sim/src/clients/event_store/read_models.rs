@@ -19,7 +19,7 @@ use super::SKIPPED;
 use super::on_disk::OnDisk;
 use super::projection::{NAME, SKIPPING, TRANSFERRED, codes, receipt_of, transfer_of};
 use crate::cluster::disk::SimDisk;
-use crate::run::settings::Settings;
+use crate::run::settings::SimSettings;
 use crate::system::Background;
 
 /// The minimum number of events between state files. It is low so that every run writes some.
@@ -125,7 +125,7 @@ impl ReadModels {
 }
 
 impl Background<Store> for ReadModels {
-    fn begin(second_disk: SimDisk, node: NodeId, boot: u32, settings: &Settings) -> ReadModels {
+    fn begin(second_disk: SimDisk, node: NodeId, boot: u32, settings: &SimSettings) -> ReadModels {
         let process = u64::from(node.0) + u64::from(boot);
         // For some processes, fill the disk or corrupt a state file. Either may slow the projections down,
         // but must not change their results.

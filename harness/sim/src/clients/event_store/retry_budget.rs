@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use events::EventId;
-use events::group::{ConsumerId, Settings};
+use events::group::{ConsumerId, GroupSettings};
 use raft::Mono;
 use workload::store::InvalidResponse;
 
@@ -22,7 +22,7 @@ pub(super) struct RetryBudget {
 }
 
 impl RetryBudget {
-    pub(super) fn new(settings: &Settings) -> RetryBudget {
+    pub(super) fn new(settings: &GroupSettings) -> RetryBudget {
         RetryBudget {
             timeout: Duration::from_millis(settings.timeout_ms.into()),
             max_retries: settings.max_retries.into(),

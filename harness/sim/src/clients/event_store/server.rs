@@ -7,7 +7,7 @@ use replica::{Call, Replica};
 use super::consumers::Consumers;
 use super::read_models::ReadModels;
 use crate::cluster::disk::SimDisk;
-use crate::run::settings::Settings;
+use crate::run::settings::SimSettings;
 use crate::system::Background;
 
 pub(crate) struct Server {
@@ -16,7 +16,7 @@ pub(crate) struct Server {
 }
 
 impl Background<Store> for Server {
-    fn begin(second_disk: SimDisk, node: NodeId, boot: u32, settings: &Settings) -> Server {
+    fn begin(second_disk: SimDisk, node: NodeId, boot: u32, settings: &SimSettings) -> Server {
         let read_models = ReadModels::begin(second_disk, node, boot, settings);
         Server { read_models, consumers: Consumers::new(node, boot) }
     }

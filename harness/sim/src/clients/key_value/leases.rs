@@ -12,7 +12,7 @@ use kv::{Answer, Command, Keys, Lease, LeaseCommand, LeaseId, Query, Range, Step
 use raft::{Bugs, Entry, Payload, StateMachine as _, Term};
 
 use crate::checks::audit::{Findings, Timeline};
-use crate::checks::failure::Failure;
+use crate::checks::failure::FailedCheck;
 
 const RENEWED: &str = "lease renewed";
 const EXPIRED: &str = "lease expired";
@@ -108,7 +108,7 @@ impl Auditor<'_> {
         if lasted < shortest {
             let (id, millis) = (id.0, lasted.as_millis());
             let details = format!("lease {id} of {seconds} s expired {millis} ms after {what}");
-            self.findings.violation.get_or_insert(Failure::from_audit("no lease ends early", &details));
+            self.findings.violation.get_or_insert(FailedCheck::from_audit("no lease ends early", &details));
         }
     }
 

@@ -1,8 +1,8 @@
 //! Simulated clients of the key-value store.
 //!
 //! A [workload](workload::store) describes its requests independently of the protocol. Real clients send them
-//! through a socket; simulated ones make a [`Call`] to the replica, and get an [`Outcome`](replica::Outcome).
-//! Replies mean the same in both cases. Errors are classified here:
+//! through a socket; simulated ones make a [`Call`] to the replica, and get an
+//! [`replica::CallOutcome`]. Replies mean the same in both cases. Errors are classified here:
 //! * The replica knows that the call had no effect: the op *failed*.
 //! * The replica does not know: *info* if the call could change something, otherwise *failed*.
 //! * The replica rejects a valid request, or its reply does not match the request: [`InvalidResponse`]. There
@@ -65,15 +65,15 @@ pub(crate) fn answered<W: StoreOps>(
     key: Option<&Key>,
     open: W::Open,
     changes: bool,
-    outcome: replica::Outcome<kv::Reply>,
+    outcome: replica::CallOutcome<kv::Reply>,
 ) -> Result<NextStep<W>, InvalidResponse> {
     Ok(NextStep::Over(match outcome {
-        replica::Outcome::Done(said) => return workload.advance(op, key, open, reply(said)?),
+        replica::CallOutcome::Done(said) => return workload.advance(op, key, open, reply(said)?),
         // These two outcomes are for leadership transfers and membership calls, which workloads never make.
-        replica::Outcome::Leads(node) => Outcome::Fail(format!("{node} leads")),
-        replica::Outcome::Members(members) => Outcome::Fail(members.now.to_string()),
-        replica::Outcome::Failed(why) => Outcome::Fail(why.to_string()),
-        replica::Outcome::Unknown(why) => unanswered(changes, why.to_string()),
+        replica::CallOutcome::Leads(node) => Outcome::Fail(format!("{node} leads")),
+        replica::CallOutcome::Members(members) => Outcome::Fail(members.now.to_string()),
+        replica::CallOutcome::Failed(why) => Outcome::Fail(why.to_string()),
+        replica::CallOutcome::Unknown(why) => unanswered(changes, why.to_string()),
     }))
 }
 

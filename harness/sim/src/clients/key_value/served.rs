@@ -40,7 +40,7 @@ impl Simulated for Watches {
         key: Option<&Key>,
         (): (),
         changes: bool,
-        outcome: replica::Outcome<kv::Reply>,
+        outcome: replica::CallOutcome<kv::Reply>,
         responder: Option<Responder<'_, Store>>,
     ) -> Result<Next<Self>, InvalidResponse> {
         match (StoreOps::begin(self, op, key).0, responder.and_then(|responder| responder.background)) {
@@ -71,7 +71,7 @@ impl Simulated for Leases {
         key: Option<&Key>,
         open: Self::Open,
         changes: bool,
-        outcome: replica::Outcome<kv::Reply>,
+        outcome: replica::CallOutcome<kv::Reply>,
         _: Option<Responder<'_, Store>>,
     ) -> Result<Next<Self>, InvalidResponse> {
         super::answered(self, op, key, open, changes, outcome).map(next)

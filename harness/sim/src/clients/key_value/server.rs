@@ -14,7 +14,7 @@ use workload::store::{Answer, Events, Keys, Reply, Revision, Watch};
 
 use super::{Call, key_value, run, write};
 use crate::cluster::disk::SimDisk;
-use crate::run::settings::Settings;
+use crate::run::settings::SimSettings;
 use crate::system::Background;
 
 /// The maximum number of open watch streams.
@@ -52,7 +52,7 @@ pub(crate) struct Server {
 }
 
 impl Background<Store> for Server {
-    fn begin(_: SimDisk, _: raft::NodeId, _: u32, _: &Settings) -> Server {
+    fn begin(_: SimDisk, _: raft::NodeId, _: u32, _: &SimSettings) -> Server {
         Server::default()
     }
 

@@ -30,7 +30,7 @@ pub(super) struct State {
     pub(super) queue: Queue,
     pub(super) faults: DiskFaults,
     /// The failed changes of the current process.
-    failures: LiteMap<Ticket, Failure>,
+    failures: LiteMap<Ticket, InjectedError>,
     /// Tickets up to this one belong to processes that have exited.
     ended_upto: Ticket,
     /// The number of completed changes. The power fails when this reaches `cut_after`.
@@ -78,20 +78,21 @@ struct Full {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Failure(io::ErrorKind, &'static str);
+pub(super) struct InjectedError(io::ErrorKind, &'static str);
 
-impl From<Failure> for io::Error {
-    fn from(failure: Failure) -> io::Error {
+impl From<InjectedError> for io::Error {
+    fn from(failure: InjectedError) -> io::Error {
         io::Error::new(failure.0, failure.1)
     }
 }
 
-const POWER: Failure = Failure(io::ErrorKind::Other, "the power is gone");
-const DEAD: Failure = Failure(io::ErrorKind::Other, "this change died with its process");
-const FULL: Failure = Failure(io::ErrorKind::StorageFull, "no space left on the simulated disk");
-const SYNC: Failure = Failure(io::ErrorKind::Other, "input/output error of the simulated disk");
-const DIRECTORY: Failure = Failure(io::ErrorKind::Other, "input/output error of the simulated folder");
-const NO_FILE: Failure = Failure(io::ErrorKind::NotFound, "no such file on the simulated disk");
+const POWER: InjectedError = InjectedError(io::ErrorKind::Other, "the power is gone");
+const DEAD: InjectedError = InjectedError(io::ErrorKind::Other, "this change died with its process");
+const FULL: InjectedError = InjectedError(io::ErrorKind::StorageFull, "no space left on the simulated disk");
+const SYNC: InjectedError = InjectedError(io::ErrorKind::Other, "input/output error of the simulated disk");
+const DIRECTORY: InjectedError =
+    InjectedError(io::ErrorKind::Other, "input/output error of the simulated folder");
+const NO_FILE: InjectedError = InjectedError(io::ErrorKind::NotFound, "no such file on the simulated disk");
 
 impl State {
     pub(super) fn new(rng: ChaCha8Rng) -> State {
@@ -205,7 +206,7 @@ impl State {
         failed.map_or(Ok(()), |(_, failure)| Err((*failure).into()))
     }
 
-    fn complete(&mut self, change: Change) -> Result<(), Failure> {
+    fn complete(&mut self, change: Change) -> Result<(), InjectedError> {
         if self.is_cut || self.cut_after.is_some_and(|calls| self.calls >= calls) {
             self.is_cut = true;
             return Err(POWER);
@@ -220,7 +221,7 @@ impl State {
         result
     }
 
-    fn execute(&mut self, change: Change) -> Result<(), Failure> {
+    fn execute(&mut self, change: Change) -> Result<(), InjectedError> {
         match change {
             Change::Edit(file, edit) => {
                 self.make_room(file, &edit)?;
@@ -255,7 +256,7 @@ impl State {
         Ok(())
     }
 
-    fn make_room(&mut self, file: FileId, edit: &Edit) -> Result<(), Failure> {
+    fn make_room(&mut self, file: FileId, edit: &Edit) -> Result<(), InjectedError> {
         let (Some(full), Edit::Write(offset, bytes)) = (&mut self.faults.full, edit) else { return Ok(()) };
         let content = self.files.get(&file).expect("it is open").now();
         let needs = if full.copies { bytes.len() } else { content.growth(addressable(*offset), bytes.len()) };

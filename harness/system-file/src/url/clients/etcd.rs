@@ -5,7 +5,7 @@ use super::Client;
 use crate::url::environment::Environment;
 use crate::url::error::Problem;
 use crate::url::settings::Meaning::{Chooses, Harmless, Only, Sets, Unsupported};
-use crate::url::settings::{Key, Parameter, Settings, parameter, variable};
+use crate::url::settings::{ConnectionSettings, Key, Parameter, parameter, variable};
 
 pub(crate) static ETCD: Client = Client {
     parameters: PARAMETERS,
@@ -33,8 +33,8 @@ const TLS_VARIABLES: &[Parameter] = &[
     variable("", "ETCDCTL_INSECURE_SKIP_TLS_VERIFY", Only(&["false", "0"])),
 ];
 
-fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Problem> {
-    settings.add_missing(Settings::of_variables(PARAMETERS, environment)?);
+fn complete(settings: &mut ConnectionSettings, environment: &Environment) -> Result<(), Problem> {
+    settings.add_missing(ConnectionSettings::of_variables(PARAMETERS, environment)?);
     if let Some(login) = environment.variable("ETCDCTL_USER")? {
         let (user, password) = login.split_once(':').unwrap_or((&login, ""));
         settings.set_default(Key::User, user);
@@ -45,7 +45,7 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
     Ok(())
 }
 
-fn complete_tls(settings: &mut Settings, environment: &Environment) -> Result<(), Problem> {
-    settings.add_missing(Settings::of_variables(TLS_VARIABLES, environment)?);
+fn complete_tls(settings: &mut ConnectionSettings, environment: &Environment) -> Result<(), Problem> {
+    settings.add_missing(ConnectionSettings::of_variables(TLS_VARIABLES, environment)?);
     Ok(())
 }

@@ -14,9 +14,9 @@ pub(crate) use self::redis::REDIS;
 use crate::url::environment::Environment;
 use crate::url::error::Problem;
 use crate::url::settings::Meaning::Sets;
-use crate::url::settings::{Key, MODE, Meaning, Parameter, Settings, is_same_word, parameter};
+use crate::url::settings::{ConnectionSettings, Key, MODE, Meaning, Parameter, is_same_word, parameter};
 
-type Complete = fn(&mut Settings, &Environment) -> Result<(), Problem>;
+type Complete = fn(&mut ConnectionSettings, &Environment) -> Result<(), Problem>;
 
 pub(crate) struct Client {
     /// The client-specific URL parameters, in addition to [`COMMON`].
@@ -43,7 +43,7 @@ pub(crate) static SERVICE: Client =
     Client { parameters: &[], complete: nothing, complete_tls: nothing, password_sources: "the system file" };
 
 #[expect(clippy::unnecessary_wraps, reason = "other functions of this type can fail")]
-fn nothing(_: &mut Settings, _: &Environment) -> Result<(), Problem> {
+fn nothing(_: &mut ConnectionSettings, _: &Environment) -> Result<(), Problem> {
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use super::{Client, nothing};
 use crate::url::environment::Environment;
 use crate::url::error::{BadValue, Problem};
 use crate::url::settings::Meaning::{Chooses, Harmless, Sets, Unsupported};
-use crate::url::settings::{Key, Meaning, Parameter, SWITCH, Settings, parameter, variable};
+use crate::url::settings::{ConnectionSettings, Key, Meaning, Parameter, SWITCH, parameter, variable};
 
 pub(crate) static MYSQL: Client = Client {
     parameters: PARAMETERS,
@@ -52,7 +52,7 @@ const ABBREVIATIONS: [(&str, &str); 9] = [
     ("us", "user"),
 ];
 
-fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Problem> {
+fn complete(settings: &mut ConnectionSettings, environment: &Environment) -> Result<(), Problem> {
     let is_complete = [Key::Host, Key::Port, Key::User].iter().all(|key| settings.get(*key).is_some());
     if !is_complete && environment.in_home(".mylogin.cnf").is_some_and(|path| path.exists()) {
         return Err(Problem::EncryptedLoginFile);
@@ -65,7 +65,7 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
     let server_home = server_home.filter(|directory| !directory.is_empty()).map(Path::new);
     let of_user = [server_home.map(|directory| directory.join("my.cnf")), environment.in_home(".my.cnf")];
     let mut defaults = of_files(of_user, environment)?;
-    let variables = Settings::of_variables(PARAMETERS, environment)?;
+    let variables = ConnectionSettings::of_variables(PARAMETERS, environment)?;
     let user_has_socket = defaults.get(Key::Socket).or(variables.get(Key::Socket)).is_some();
     defaults.add_missing(of_files(of_machine, environment)?);
     // In an option file, `port=` and `port=0` both select the default port, which `MYSQL_TCP_PORT` can
@@ -103,13 +103,13 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
 }
 
 /// Reads the client settings from these option files. Later files and later lines override earlier ones.
-fn of_files(paths: [Option<PathBuf>; 2], environment: &Environment) -> Result<Settings, Problem> {
+fn of_files(paths: [Option<PathBuf>; 2], environment: &Environment) -> Result<ConnectionSettings, Problem> {
     let suffix = environment.variable("MYSQL_GROUP_SUFFIX")?.unwrap_or_default().to_ascii_lowercase();
     let is_for_clients = |option: &FileOption| {
         let mut suffixes = GROUPS.iter().filter_map(|group| option.group.strip_prefix(group));
         suffixes.any(|found| found.is_empty() || found == suffix)
     };
-    let mut settings = Settings::default();
+    let mut settings = ConnectionSettings::default();
     for path in paths.into_iter().flatten() {
         for option in option_files::read(&path, environment)?.into_iter().filter(is_for_clients) {
             let (modifier, name) = split_modifier(&option.name);
@@ -158,7 +158,7 @@ fn find_option(name: &str) -> Option<(&'static str, Meaning)> {
 }
 
 fn apply_option(
-    settings: &mut Settings,
+    settings: &mut ConnectionSettings,
     meaning: Meaning,
     modifier: Option<Modifier>,
     value: Option<&[u8]>,

@@ -11,7 +11,7 @@ use super::Client;
 use crate::url::environment::Environment;
 use crate::url::error::{LineError, Problem};
 use crate::url::settings::Meaning::{Chooses, Harmless, Only, Sets, Unsupported};
-use crate::url::settings::{Key, MODE, Parameter, SWITCH, Settings, parameter, variable};
+use crate::url::settings::{ConnectionSettings, Key, MODE, Parameter, SWITCH, parameter, variable};
 
 pub(crate) static POSTGRES: Client =
     Client { parameters: PARAMETERS, complete, complete_tls, password_sources: "PGPASSWORD or ~/.pgpass" };
@@ -65,8 +65,8 @@ const PARAMETERS: &[Parameter] = &[
 /// `/tmp`.
 const PACKAGED_SOCKETS: &str = "var/run/postgresql";
 
-fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Problem> {
-    settings.add_missing(Settings::of_variables(PARAMETERS, environment)?);
+fn complete(settings: &mut ConnectionSettings, environment: &Environment) -> Result<(), Problem> {
+    settings.add_missing(ConnectionSettings::of_variables(PARAMETERS, environment)?);
 
     // Default the host to `hostaddr` if that is set, and otherwise to the local socket, as libpq does.
     if let Some(address) = settings.get(Key::HostAddress).map(str::to_owned) {
@@ -107,7 +107,7 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
     Ok(())
 }
 
-fn complete_tls(settings: &mut Settings, environment: &Environment) -> Result<(), Problem> {
+fn complete_tls(settings: &mut ConnectionSettings, environment: &Environment) -> Result<(), Problem> {
     let existing =
         |name: &str| environment.in_home(format!(".postgresql/{name}")).filter(|path| path.exists());
     if let Some(file) = existing("root.crl") {
@@ -132,7 +132,10 @@ struct PasswordFile {
 
 impl PasswordFile {
     /// Returns `None` if libpq would ignore the file, for example because other users can read it.
-    fn read(settings: &Settings, environment: &Environment) -> Result<Option<PasswordFile>, Problem> {
+    fn read(
+        settings: &ConnectionSettings,
+        environment: &Environment,
+    ) -> Result<Option<PasswordFile>, Problem> {
         const GROUP_AND_OTHERS: u32 = 0o077;
         let path = settings.file(Key::PasswordFile).map(Path::to_owned).or(environment.in_home(".pgpass"));
         let is_private =

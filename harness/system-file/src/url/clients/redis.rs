@@ -5,7 +5,7 @@ use super::{Client, nothing};
 use crate::url::environment::Environment;
 use crate::url::error::Problem;
 use crate::url::settings::Meaning::{Harmless, Only, Sets};
-use crate::url::settings::{Key, Parameter, Settings, parameter, variable};
+use crate::url::settings::{ConnectionSettings, Key, Parameter, parameter, variable};
 
 pub(crate) static REDIS: Client =
     Client { parameters: PARAMETERS, complete, complete_tls: nothing, password_sources: "REDISCLI_AUTH" };
@@ -24,8 +24,8 @@ const PARAMETERS: &[Parameter] = &[
     ),
 ];
 
-fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Problem> {
-    settings.add_missing(Settings::of_variables(PARAMETERS, environment)?);
+fn complete(settings: &mut ConnectionSettings, environment: &Environment) -> Result<(), Problem> {
+    settings.add_missing(ConnectionSettings::of_variables(PARAMETERS, environment)?);
     settings.fill_list(Key::Host, "127.0.0.1");
     Ok(())
 }

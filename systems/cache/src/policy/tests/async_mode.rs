@@ -41,7 +41,7 @@ struct Append {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Failure {
+enum InjectedFault {
     Pause,
     Cut,
     Restart,
@@ -105,16 +105,16 @@ impl Cluster {
         }
     }
 
-    fn fail(&mut self, node: u16, failure: Failure, millis: u64) {
+    fn fail(&mut self, node: u16, failure: InjectedFault, millis: u64) {
         let until = self.now + millis;
         let server = self.servers.get_mut(&NodeId(node)).unwrap();
         // Delay map updates for up to 40 ms after the fault ends, so that the process resumes with a stale
         // map.
         server.reads = until + millis % 40;
         match failure {
-            Failure::Pause => server.paused = until,
-            Failure::Cut => server.cut = until,
-            Failure::Restart => self.start(NodeId(node)),
+            InjectedFault::Pause => server.paused = until,
+            InjectedFault::Cut => server.cut = until,
+            InjectedFault::Restart => self.start(NodeId(node)),
         }
     }
 
@@ -162,7 +162,7 @@ impl Cluster {
                 self.last += 1;
                 let (number, term) = (self.last, (server.node.incarnation(), since));
                 let append = Command::Append(key.clone(), format!("{number} ").into());
-                if let Outcome::Replied(Some(wait)) =
+                if let CommandOutcome::Replied(Some(wait)) =
                     server.node.execute(append, Millis(now), &mut Vec::new())
                 {
                     server.waiting.push((Append { number, shard, term, at: 0 }, wait));
@@ -261,7 +261,7 @@ impl Cluster {
 #[test]
 fn isolated_primary_loses_what_it_answered_within_the_window() {
     let mut cluster = Cluster::new(false, Bugs::none());
-    cluster.fail(1, Failure::Cut, 2_000);
+    cluster.fail(1, InjectedFault::Cut, 2_000);
     let lost = cluster.check().unwrap();
     // Expect about 50 lost writes. The node leads two shards, and each gets a write every 4 ms during the 100
     // ms window.
@@ -272,17 +272,17 @@ fn isolated_primary_loses_what_it_answered_within_the_window() {
 #[cfg(feature = "bugs")]
 fn primary_that_ignores_the_window_is_noticed() {
     let mut cluster = Cluster::new(false, Bugs::of([crate::Bug::IgnoreWindow]));
-    cluster.fail(1, Failure::Cut, 2_000);
+    cluster.fail(1, InjectedFault::Cut, 2_000);
     assert!(cluster.check().unwrap_err().contains("was too old"));
 }
 
 #[test]
 fn ended_process_counts_as_unknown_loss() {
     let mut cluster = Cluster::new(false, Bugs::none());
-    cluster.fail(1, Failure::Cut, 600);
+    cluster.fail(1, InjectedFault::Cut, 600);
     cluster.run(550);
     assert_eq!(cluster.map.async_mode.unknown_losses(), 1, "it has not returned yet");
-    cluster.fail(1, Failure::Restart, 0);
+    cluster.fail(1, InjectedFault::Restart, 0);
     assert!(cluster.check().unwrap() > 0);
     let state = &cluster.map.async_mode;
     assert_eq!((state.lost_writes, state.unknown_losses()), (0, 1));
@@ -308,7 +308,7 @@ fn planned_handover_loses_nothing() {
 
 #[test]
 fn rebalancing_long_after_the_last_failure_loses_no_uncounted_write() {
-    use Failure::{Cut, Pause};
+    use InjectedFault::{Cut, Pause};
     let mut cluster = Cluster::new(true, Bugs::none());
     for (rest, node, failure, millis) in [
         (0, 3, Pause, 449),
@@ -326,11 +326,11 @@ fn rebalancing_long_after_the_last_failure_loses_no_uncounted_write() {
     assert_eq!(cluster.check().err(), None);
 }
 
-fn failure() -> impl Strategy<Value = (u64, u16, Failure, u64)> {
+fn failure() -> impl Strategy<Value = (u64, u16, InjectedFault, u64)> {
     let kind = prop_oneof![
-        4 => Just(Failure::Pause),
-        4 => Just(Failure::Cut),
-        1 => Just(Failure::Restart),
+        4 => Just(InjectedFault::Pause),
+        4 => Just(InjectedFault::Cut),
+        1 => Just(InjectedFault::Restart),
     ];
     (0..1_500_u64, 1..=NODES, kind, 0..2_500_u64)
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use events::audit::Fault;
 use projections::ScavengeError;
 
-use crate::client::Failure;
+use crate::client::SubcommandError;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -33,7 +33,7 @@ pub(crate) enum Error {
     Projection(#[from] ScavengeError),
     /// The `state` file can't be read.
     #[error("{}", .0.why)]
-    State(Failure),
+    State(SubcommandError),
     #[error("{0}: {1}")]
     Check(PathBuf, Fault),
     #[error("{0}: the disk is full, so no backup was written; free up space or use another disk")]
@@ -52,8 +52,8 @@ impl Error {
     }
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
+impl From<Error> for SubcommandError {
+    fn from(error: Error) -> SubcommandError {
         let why = error.to_string();
         match error {
             Error::NoDirectory(_)
@@ -61,12 +61,12 @@ impl From<Error> for Failure {
             | Error::InUse(_)
             | Error::InsideInput(_)
             | Error::NotEmpty(_)
-            | Error::NotAllowed(_) => Failure::usage(why),
-            Error::NoBackup(_) => Failure::damaged(why),
+            | Error::NotAllowed(_) => SubcommandError::usage(why),
+            Error::NoBackup(_) => SubcommandError::damaged(why),
             Error::State(failure) => failure,
-            Error::Check(path, fault) => Failure::of_fault(&path, &fault),
-            Error::DiskFull(_) => Failure { why, code: 4 },
-            Error::Projection(_) | Error::Io(..) => Failure::from(why),
+            Error::Check(path, fault) => SubcommandError::of_fault(&path, &fault),
+            Error::DiskFull(_) => SubcommandError { why, code: 4 },
+            Error::Projection(_) | Error::Io(..) => SubcommandError::from(why),
         }
     }
 }

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::metadata::{self, Metadata};
 use super::{connect, stream_name};
 use crate::auth::typos;
-use crate::client::{Failure, Node, print_warnings};
+use crate::client::{Node, SubcommandError, print_warnings};
 
 const KEY: &str = "$acl";
 
@@ -67,18 +67,18 @@ enum Permission {
 }
 
 impl Acl {
-    pub(crate) async fn run(self) -> Result<String, Failure> {
+    pub(crate) async fn run(self) -> Result<String, SubcommandError> {
         // Reject a wildcard such as `order-*`. `event-store read` accepts wildcards, but an ACL would only
         // protect a stream with that literal name.
         if self.stream.ends_with('*') {
-            return Err(Failure::usage(format!(
+            return Err(SubcommandError::usage(format!(
                 "`{}` is a pattern, but an ACL applies to one stream; use `$streamPrefixAcls` in `$settings` instead",
                 self.stream
             )));
         }
         for (permission, field, roles) in self.fields() {
             if !roles.is_empty() && self.inherit.contains(&permission) {
-                return Err(Failure::usage(format!(
+                return Err(SubcommandError::usage(format!(
                     "`{field}` can't be both set and inherited; remove one of the flags"
                 )));
             }
@@ -100,7 +100,7 @@ impl Acl {
     }
 
     /// Applies the flags to the metadata, and returns the resulting ACL as JSON.
-    fn apply(&self, metadata: &mut Metadata) -> Result<String, Failure> {
+    fn apply(&self, metadata: &mut Metadata) -> Result<String, SubcommandError> {
         if self.reset {
             metadata.remove(KEY);
         }

@@ -8,7 +8,7 @@ use wire::event_store::client::streams::{DeleteReq, TombstoneReq, delete_req, to
 
 use super::{Client, connect, is_exception, no_stream, reject_virtual, stream_name, write_failure};
 use crate::client::events::name;
-use crate::client::{Failure, Node};
+use crate::client::{Node, SubcommandError};
 
 const AFTER_HELP: &str = "\
 A delete can't be undone. The events stay in `$all` and on disk until you run `event-store scavenge`.
@@ -36,7 +36,7 @@ pub(crate) struct Delete {
 }
 
 impl Delete {
-    pub(crate) async fn run(self) -> Result<String, Failure> {
+    pub(crate) async fn run(self) -> Result<String, SubcommandError> {
         reject_virtual(&self.stream, "delete")?;
         let mut client = connect(&self.node).await?;
         let result = if self.tombstone {

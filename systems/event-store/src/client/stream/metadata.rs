@@ -20,7 +20,7 @@ use wire::event_store::client::streams::{ReadReq, append_resp};
 
 use super::{Client, is_exception, tombstoned, write_failure};
 use crate::client::events::{append_requests, name};
-use crate::client::{Failure, REQUEST_TIMEOUT, error_message};
+use crate::client::{REQUEST_TIMEOUT, SubcommandError, error_message};
 
 /// A stream's metadata, as a map from keys to raw JSON. The values aren't parsed, so that an edit can't round
 /// an application's numbers.
@@ -38,7 +38,7 @@ pub(super) enum Last {
     Event(Box<RecordedEvent>),
 }
 
-pub(super) async fn read_last(client: &mut Client, stream: &str) -> Result<Last, Failure> {
+pub(super) async fn read_last(client: &mut Client, stream: &str) -> Result<Last, SubcommandError> {
     let source = read_req::StreamOptions {
         stream_identifier: Some(name(stream)),
         revision_option: Some(RevisionOption::End(Empty {})),
@@ -68,7 +68,7 @@ pub(super) async fn read_last(client: &mut Client, stream: &str) -> Result<Last,
 
 /// True if the stream is soft-deleted. A read reports both deleted and missing streams as not found, so send
 /// an empty append instead: it returns a revision only for a deleted stream.
-async fn is_soft_deleted(client: &mut Client, stream: &str) -> Result<bool, Failure> {
+async fn is_soft_deleted(client: &mut Client, stream: &str) -> Result<bool, SubcommandError> {
     let requests = append_requests(stream, ExpectedStreamRevision::NoStream(Empty {}), "", Vec::new());
     let response = client.append(futures_util::stream::iter(requests)).await;
     match response.map(|response| response.into_inner().result) {
@@ -84,7 +84,7 @@ async fn is_soft_deleted(client: &mut Client, stream: &str) -> Result<bool, Fail
 
 /// Builds the error for a metadata read that found a tombstone. The error says whether `stream` or its
 /// metadata stream is tombstoned.
-async fn explain_tombstone(client: &mut Client, stream: &str) -> Failure {
+async fn explain_tombstone(client: &mut Client, stream: &str) -> SubcommandError {
     match read_last(client, stream).await {
         Ok(Last::Tombstoned) => tombstoned(stream),
         Ok(_) => tombstoned(&format!("$${stream}")),
@@ -93,7 +93,10 @@ async fn explain_tombstone(client: &mut Client, stream: &str) -> Failure {
 }
 
 /// Returns a stream's metadata, and the expected revision for a write that replaces this metadata.
-async fn read(client: &mut Client, stream: &str) -> Result<(Metadata, ExpectedStreamRevision), Failure> {
+async fn read(
+    client: &mut Client,
+    stream: &str,
+) -> Result<(Metadata, ExpectedStreamRevision), SubcommandError> {
     let metadata_stream = format!("$${stream}");
     let event = match read_last(client, &metadata_stream).await? {
         Last::Event(event) => event,
@@ -119,8 +122,8 @@ async fn read(client: &mut Client, stream: &str) -> Result<(Metadata, ExpectedSt
 pub(super) async fn edit<T>(
     client: &mut Client,
     stream: &str,
-    change: impl Fn(&mut Metadata) -> Result<T, Failure>,
-) -> Result<T, Failure> {
+    change: impl Fn(&mut Metadata) -> Result<T, SubcommandError>,
+) -> Result<T, SubcommandError> {
     let to_json = |metadata: &Metadata| serde_json::to_string(metadata).expect("the values are JSON");
     let deadline = Instant::now() + REQUEST_TIMEOUT;
     while Instant::now() < deadline {

@@ -7,7 +7,7 @@ use serde_json::value::to_raw_value;
 
 use super::metadata::{self, Last};
 use super::{connect, no_stream, reject_virtual, stream_name, tombstoned};
-use crate::client::{Failure, Node};
+use crate::client::{Node, SubcommandError};
 
 const AFTER_HELP: &str = "\
 The events stay in `$all` and on disk until you run `event-store scavenge`.
@@ -34,7 +34,7 @@ pub(crate) struct Truncate {
 }
 
 impl Truncate {
-    pub(crate) async fn run(self) -> Result<String, Failure> {
+    pub(crate) async fn run(self) -> Result<String, SubcommandError> {
         let Truncate { stream, before, node } = self;
         reject_virtual(&stream, "truncate")?;
 
@@ -54,7 +54,7 @@ impl Truncate {
             ));
         }
         if before > last + 1 {
-            return Err(Failure::usage(format!(
+            return Err(SubcommandError::usage(format!(
                 "`{stream}` ends at revision {last}, so --before {before} would hide future events; use at most {}",
                 last + 1
             )));

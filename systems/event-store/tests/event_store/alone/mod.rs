@@ -15,7 +15,7 @@ use events::{
     Store, View, Write,
 };
 use raft::{Membership, NodeId, Now, SessionId, Wall};
-use replica::{Call, CallId, Config, Effects, Event, OpenError, Outcome, Replica, Rule, Timer};
+use replica::{Call, CallId, CallOutcome, Config, Effects, Event, OpenError, Replica, Rule, Timer};
 use wal::attachment::{Sums, file_name};
 use wal::{Identity, MemoryDisk};
 
@@ -52,7 +52,7 @@ struct DrivenNode {
     disk: MemoryDisk,
     left: usize,
     now: Now,
-    answers: Vec<(CallId, Outcome<events::Reply>)>,
+    answers: Vec<(CallId, CallOutcome<events::Reply>)>,
 }
 
 impl DrivenNode {

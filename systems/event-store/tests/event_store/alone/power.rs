@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use events::cursor::Source;
-use replica::Outcome;
+use replica::CallOutcome;
 use wal::MemoryDisk;
 
 use super::{DrivenNode, read};
@@ -28,7 +28,7 @@ fn acknowledged_events_survive_a_power_failure() {
             let mut driven = DrivenNode::new(&disk, calls);
             driven.append(0..27);
             let answered =
-                driven.answers.iter().filter(|(_, outcome)| matches!(outcome, Outcome::Done(_))).count();
+                driven.answers.iter().filter(|(_, outcome)| matches!(outcome, CallOutcome::Done(_))).count();
             let mut asked = 0;
             disk.cut_power(|| {
                 asked += 1;

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use events::{Append, Command, EventId, Expected, NewEvent, Write};
 use raft::Now;
-use replica::{Call, CallId, Effects, Event, Outcome, Replica};
+use replica::{Call, CallId, CallOutcome, Effects, Event, Replica};
 use wal::{Disk, FileId, MemoryDisk, Ticket};
 
 use super::{DrivenNode, config, store};
@@ -90,7 +90,7 @@ fn with_files(files: u64) -> MemoryDisk {
         let command = Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode(None);
         driven.step(Event::Call(CallId(append), Call::Write { request: None, command }));
     }
-    assert!(driven.answers.iter().all(|(_, outcome)| matches!(outcome, Outcome::Done(_))));
+    assert!(driven.answers.iter().all(|(_, outcome)| matches!(outcome, CallOutcome::Done(_))));
     assert_eq!(driven.node.machine().files() as u64, files);
     disk
 }

@@ -176,7 +176,7 @@ fn requests(path: &str) -> Vec<Vec<u8>> {
 
 /// How access control responded to a test call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Outcome {
+enum AccessOutcome {
     /// The call reached its method, which may have failed for other reasons.
     Allowed,
     Denied,
@@ -184,22 +184,24 @@ enum Outcome {
     NoSuchMethod,
 }
 
-async fn call(client: &Client, path: &str) -> Outcome {
+async fn call(client: &Client, path: &str) -> AccessOutcome {
     let status = match client.exchange(path, requests(path)).await {
         Ok(responses) if path == BATCH_APPEND => {
             match BatchAppendResp::decode(responses[0].clone()).unwrap().result.unwrap() {
                 batch_append_resp::Result::Error(error) => Status::new(error.code.into(), error.message),
-                batch_append_resp::Result::Success(_) => return Outcome::Allowed,
+                batch_append_resp::Result::Success(_) => return AccessOutcome::Allowed,
             }
         }
-        Ok(_) => return Outcome::Allowed,
+        Ok(_) => return AccessOutcome::Allowed,
         Err(status) => status,
     };
     match status.code() {
-        Code::PermissionDenied => Outcome::Denied,
-        Code::Unauthenticated => Outcome::Unauthenticated,
-        Code::Unimplemented if status.message().starts_with("event-store does not") => Outcome::NoSuchMethod,
-        _ => Outcome::Allowed,
+        Code::PermissionDenied => AccessOutcome::Denied,
+        Code::Unauthenticated => AccessOutcome::Unauthenticated,
+        Code::Unimplemented if status.message().starts_with("event-store does not") => {
+            AccessOutcome::NoSuchMethod
+        }
+        _ => AccessOutcome::Allowed,
     }
 }
 
@@ -261,11 +263,17 @@ async fn every_method_and_page_has_an_access_rule() {
     // Each row has a label, a client, its privilege level, and the gRPC outcome and HTTP status to expect
     // when a call needs a higher level.
     let logins = [
-        ("anonymous", server.anonymous(), Needs::Nothing, Outcome::Denied, 401),
-        ("wrong password", server.login("admin", "guess"), Needs::Nothing, Outcome::Unauthenticated, 401),
-        ("restricted user", server.user("app"), Needs::User, Outcome::Denied, 403),
-        ("operator", server.user("operator"), Needs::Ops, Outcome::Denied, 403),
-        ("admin", admin, Needs::Admin, Outcome::Denied, 403),
+        ("anonymous", server.anonymous(), Needs::Nothing, AccessOutcome::Denied, 401),
+        (
+            "wrong password",
+            server.login("admin", "guess"),
+            Needs::Nothing,
+            AccessOutcome::Unauthenticated,
+            401,
+        ),
+        ("restricted user", server.user("app"), Needs::User, AccessOutcome::Denied, 403),
+        ("operator", server.user("operator"), Needs::Ops, AccessOutcome::Denied, 403),
+        ("admin", admin, Needs::Admin, AccessOutcome::Denied, 403),
     ];
 
     for (path, needs) in PAGES {
@@ -278,8 +286,8 @@ async fn every_method_and_page_has_an_access_rule() {
     for (path, needs) in listed_methods() {
         for (login, client, has, error, _) in &logins {
             let expected = match needs {
-                Needs::NotServed => Outcome::NoSuchMethod,
-                _ if *has >= needs => Outcome::Allowed,
+                Needs::NotServed => AccessOutcome::NoSuchMethod,
+                _ if *has >= needs => AccessOutcome::Allowed,
                 _ => *error,
             };
             assert_eq!(call(client, &path).await, expected, "{path}, {login}");

@@ -25,7 +25,7 @@ use revocation::CrlVerifier;
 pub(crate) use session::Session;
 
 use super::files::Contents;
-use super::{BadTls, Callers, Protocols, Settings, Version};
+use super::{BadTls, Callers, Protocols, TlsPortSettings, Version};
 
 /// The ALPN identifier of HTTP/2.
 const HTTP2: &[u8] = b"h2";
@@ -41,7 +41,7 @@ pub(super) struct Context {
 }
 
 impl Context {
-    pub(super) fn new(settings: &Settings, contents: &Contents) -> Result<Context, BadTls> {
+    pub(super) fn new(settings: &TlsPortSettings, contents: &Contents) -> Result<Context, BadTls> {
         let provider = Arc::new(provider(&settings.cipher_suites)?);
         let versions = versions(&settings.disabled_versions);
         let no_version = |_| BadTls::new("the flags exclude every TLS version");
@@ -166,7 +166,7 @@ fn server_verifier(
 
 /// Builds the verifier for client certificates.
 fn verifier(
-    settings: &Settings,
+    settings: &TlsPortSettings,
     contents: &Contents,
     authorities: &Arc<RootCertStore>,
     provider: &Arc<CryptoProvider>,

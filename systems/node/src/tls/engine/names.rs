@@ -4,14 +4,17 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use webpki::EndEntityCert;
 
 use super::der::values;
-use crate::tls::Settings;
+use crate::tls::TlsPortSettings;
 
 /// The object identifier of a common name, 2.5.4.3.
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 
 /// Checks that the certificate has the names that the settings demand.
-pub(super) fn check(certificate: Option<&CertificateDer<'_>>, settings: &Settings) -> Result<(), String> {
-    let Settings { common_names, host_names, .. } = settings;
+pub(super) fn check(
+    certificate: Option<&CertificateDer<'_>>,
+    settings: &TlsPortSettings,
+) -> Result<(), String> {
+    let TlsPortSettings { common_names, host_names, .. } = settings;
     if common_names.is_empty() && host_names.is_empty() {
         return Ok(());
     }

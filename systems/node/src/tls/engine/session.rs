@@ -9,7 +9,7 @@ use tokio::io::ReadBuf;
 
 use super::explain::explain;
 use super::{HTTP2, names};
-use crate::tls::Settings;
+use crate::tls::TlsPortSettings;
 
 /// The initial size of the read buffer, in bytes. It doubles whenever a read fills it, up to `MAX_BUFFER`.
 const MIN_BUFFER: usize = 2 << 10;
@@ -47,7 +47,7 @@ impl Session {
     }
 
     /// Checks the names in the caller's certificate, after the handshake.
-    pub(in crate::tls) fn check_names(&self, settings: &Settings) -> io::Result<()> {
+    pub(in crate::tls) fn check_names(&self, settings: &TlsPortSettings) -> io::Result<()> {
         let certificate = self.connection.peer_certificates().and_then(<[_]>::first);
         names::check(certificate, settings).map_err(|why| io::Error::new(ErrorKind::InvalidData, why))
     }

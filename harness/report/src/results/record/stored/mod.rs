@@ -16,7 +16,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::{RunRecord, SavedEngine, Targets};
-use crate::Verdict;
+use crate::RunVerdict;
 
 /// Converts the contents of a `results.json` without a `format` key into a run record.
 pub(super) fn convert(mut object: Value) -> serde_json::Result<RunRecord> {
@@ -32,7 +32,7 @@ pub(super) fn convert(mut object: Value) -> serde_json::Result<RunRecord> {
         }
     }
 
-    add_missing_keys(&mut object, json!(RunRecord::new(SavedEngine::Run, 0, Verdict::Unknown)));
+    add_missing_keys(&mut object, json!(RunRecord::new(SavedEngine::Run, 0, RunVerdict::Unknown)));
     for entry in object["faults"].as_array_mut().into_iter().flatten() {
         let defaults = fault::defaults(entry);
         add_missing_keys(entry, defaults);

@@ -12,7 +12,7 @@ use events::{Reply, Store};
 use raft::{Envelope, Index, Membership, Mono, NodeId, Now, Role, SessionId};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use replica::{Call, CallId, Config, Effects, Event, Outcome, Replica, Timer, Wait};
+use replica::{Call, CallId, CallOutcome, Config, Effects, Event, Replica, Timer, Wait};
 use wal::{Identity, MemoryDisk};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -35,7 +35,7 @@ pub(super) struct Cluster {
     /// The messages in transit, each with its time of arrival.
     messages: Vec<(Mono, Envelope)>,
     isolated: Option<NodeId>,
-    outcomes: Vec<(CallId, Outcome<Result<Reply, AccessError>>)>,
+    outcomes: Vec<(CallId, CallOutcome<Result<Reply, AccessError>>)>,
     /// The hash of the state after each log entry, from the first replica that applied it.
     states: BTreeMap<Index, u64>,
     calls: u64,
@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     /// Advances the time, and returns the calls that have ended.
-    pub(super) fn tick(&mut self) -> Vec<(CallId, Outcome<Result<Reply, AccessError>>)> {
+    pub(super) fn tick(&mut self) -> Vec<(CallId, CallOutcome<Result<Reply, AccessError>>)> {
         self.now.mono = self.now.mono.after(TICK);
         if self.rng.random_bool(FAULT_PROBABILITY) {
             self.change_faults();

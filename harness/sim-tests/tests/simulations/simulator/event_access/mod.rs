@@ -16,7 +16,7 @@ use events::cursor::Source;
 use events::{Append, Archive, Command, EventId, Expected, NewEvent, NoFiles, Reply, Store, Write};
 use raft::Mono;
 use rand::RngExt as _;
-use replica::{Call, CallId, Outcome};
+use replica::{Call, CallId, CallOutcome};
 
 use self::cluster::Cluster;
 
@@ -120,8 +120,8 @@ impl Run<'_> {
     fn tick(&mut self) {
         for (call, outcome) in self.cluster.tick() {
             if self.admin_call == Some(call) {
-                self.finish_admin_call(matches!(outcome, Outcome::Done(Ok(Reply::Done { .. }))));
-            } else if let (Some(attempt), Outcome::Done(reply)) = (self.attempts.remove(&call), outcome) {
+                self.finish_admin_call(matches!(outcome, CallOutcome::Done(Ok(Reply::Done { .. }))));
+            } else if let (Some(attempt), CallOutcome::Done(reply)) = (self.attempts.remove(&call), outcome) {
                 self.check(&attempt, &reply);
             }
         }

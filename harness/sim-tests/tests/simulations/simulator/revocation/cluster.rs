@@ -11,7 +11,7 @@ use kv::{Query, Store};
 use raft::{Bugs, Envelope, Index, Membership, Mono, NodeId, Now, Role, SessionId, Term, Wall};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use replica::{Call, CallId, Config, Effects, Event, Outcome, Replica, Timer, Wait};
+use replica::{Call, CallId, CallOutcome, Config, Effects, Event, Replica, Timer, Wait};
 use sim::disk::SimDisk;
 use wal::Identity;
 
@@ -136,7 +136,7 @@ impl Cluster {
     ///
     /// # Panics
     /// Two nodes have different states after applying the same entries.
-    pub(super) fn step(&mut self) -> Vec<(CallId, Outcome<AuthReply>)> {
+    pub(super) fn step(&mut self) -> Vec<(CallId, CallOutcome<AuthReply>)> {
         self.now = self.now.after(STEP);
         let mut responses = Vec::new();
         for node in 0..NODES {

@@ -15,7 +15,7 @@ use kv::auth::{AuthReply, Caller, Change, Mode, Permission, TokenDigest, encode_
 use kv::{Command, Keys, LeaseId, Put, Query, Range};
 use raft::{Bug, Bugs, RequestId, SessionId};
 use rand::RngExt as _;
-use replica::{Call, CallId, Outcome};
+use replica::{Call, CallId, CallOutcome};
 
 use self::cluster::{AuthCall, Cluster, NODES};
 
@@ -150,7 +150,7 @@ impl Run {
     fn step(&mut self) {
         for (id, outcome) in self.cluster.step() {
             let pending = self.pending.remove(&id).unwrap();
-            let Outcome::Done(reply) = outcome else { continue };
+            let CallOutcome::Done(reply) = outcome else { continue };
             match (pending, reply) {
                 (Pending::Change(number), reply) => {
                     assert_eq!(reply, AuthReply::Changed, "{:?}", admin_change(number));

@@ -81,7 +81,10 @@ fn assert_calls_are_classified<W: StoreOps>(workload: &W) {
     assert!(calls >= 300);
 }
 
-fn understood<W: StoreOps>(sent: &Sent<'_, W>, outcome: replica::Outcome<Reply>) -> Option<Outcome<W::Ret>> {
+fn understood<W: StoreOps>(
+    sent: &Sent<'_, W>,
+    outcome: replica::CallOutcome<Reply>,
+) -> Option<Outcome<W::Ret>> {
     let changes = kv::Store::changes(sent.call);
     match answered(sent.workload, sent.op, sent.key, sent.open.clone(), changes, outcome) {
         Ok(NextStep::Over(outcome)) => Some(outcome),
@@ -91,11 +94,11 @@ fn understood<W: StoreOps>(sent: &Sent<'_, W>, outcome: replica::Outcome<Reply>)
 }
 
 fn rejected_call_fails_and_unanswered_write_is_info<W: StoreOps>(sent: &Sent<'_, W>) {
-    let rejected = understood(sent, replica::Outcome::Failed(Failed::Overwritten));
+    let rejected = understood(sent, replica::CallOutcome::Failed(Failed::Overwritten));
     assert!(matches!(rejected, Some(Outcome::Fail(_))), "{rejected:?}");
     let writes = matches!(sent.call, Call::Write { .. });
     for silence in [Unknown::LeaderChanged, Unknown::Timeout, Unknown::Halted] {
-        match understood(sent, replica::Outcome::Unknown(silence)) {
+        match understood(sent, replica::CallOutcome::Unknown(silence)) {
             Some(Outcome::Info(_)) => assert!(writes, "{:?} changes nothing", sent.call),
             Some(Outcome::Fail(_)) => assert!(!writes, "{:?} may have happened", sent.call),
             other => panic!("{other:?}"),
@@ -106,7 +109,7 @@ fn rejected_call_fails_and_unanswered_write_is_info<W: StoreOps>(sent: &Sent<'_,
 fn invalid_response_is_reported<W: StoreOps>(sent: &Sent<'_, W>) {
     for result in [Ok(Answer::Compacted), Ok(Answer::Size(1)), Err(KvError::EmptyKey)] {
         let reply = Reply { revision: Revision(7), result };
-        assert!(understood(sent, replica::Outcome::Done(reply)).is_none(), "{:?}", sent.call);
+        assert!(understood(sent, replica::CallOutcome::Done(reply)).is_none(), "{:?}", sent.call);
     }
 }
 

@@ -40,7 +40,7 @@ fn ask_while<W: StoreOps>(
     loop {
         let changes = request.changes();
         let reply = execute(store, &call(request));
-        match answered(workload, op, Some(&key), open, changes, replica::Outcome::Done(reply))? {
+        match answered(workload, op, Some(&key), open, changes, replica::CallOutcome::Done(reply))? {
             NextStep::Over(outcome) => return Ok(outcome),
             NextStep::Again(next, remembered) => (request, open) = (next, remembered),
         }
@@ -264,7 +264,7 @@ fn answer_to_another_request_is_invalid() {
     let (request, ()) = registers.begin(&register::Op::Read, Some(&key("k2")));
     let reply = execute(&mut store, &call(request));
     let understood = |op, reply| {
-        answered(&registers, &op, Some(&key("k1")), (), true, replica::Outcome::Done(reply))
+        answered(&registers, &op, Some(&key("k1")), (), true, replica::CallOutcome::Done(reply))
             .map(drop)
             .unwrap_err()
             .to_string()

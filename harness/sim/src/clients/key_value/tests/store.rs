@@ -54,14 +54,14 @@ impl TestStore {
     }
 
     /// Handles a call, occasionally rejecting it or losing its reply.
-    fn outcome(&mut self, call: &Call) -> replica::Outcome<Reply> {
+    fn outcome(&mut self, call: &Call) -> replica::CallOutcome<Reply> {
         if self.calm {
-            return replica::Outcome::Done(self.execute(call));
+            return replica::CallOutcome::Done(self.execute(call));
         }
         match self.rng.random_range(0..100) {
-            0..3 => return replica::Outcome::Failed(Failed::Busy),
+            0..3 => return replica::CallOutcome::Failed(Failed::Busy),
             3..6 => {}
-            _ => return replica::Outcome::Done(self.execute(call)),
+            _ => return replica::CallOutcome::Done(self.execute(call)),
         }
         if let Call::Write { command, .. } = call {
             match self.rng.random_range(0..3) {
@@ -70,7 +70,7 @@ impl TestStore {
                 _ => self.late.push(kv::codec::decode(command.clone()).unwrap()),
             }
         }
-        replica::Outcome::Unknown(Unknown::Timeout)
+        replica::CallOutcome::Unknown(Unknown::Timeout)
     }
 
     fn execute(&mut self, call: &Call) -> Reply {
@@ -124,7 +124,7 @@ struct Underway<W: StoreOps> {
 
 enum Stage {
     Sent(Call),
-    Ended { changes: bool, outcome: replica::Outcome<Reply> },
+    Ended { changes: bool, outcome: replica::CallOutcome<Reply> },
 }
 
 impl Stage {
