@@ -18,8 +18,8 @@ pub fn meant_by<'a>(unknown: &str, missing: &[&'a str]) -> Option<&'a str> {
     let unknown: String = unknown.chars().filter(is_letter_or_digit).flat_map(char::to_lowercase).collect();
     let other = OTHER_NAMES.iter().find(|(name, _)| *name == unknown).map(|&(_, field)| field);
     let alike = |field: &&&str| {
-        let most = if field.len() < 3 { 0 } else { field.len().div_ceil(3).min(2) };
-        osa_distance(&unknown, field) <= most || other == Some(**field)
+        let max = if field.len() < 3 { 0 } else { field.len().div_ceil(3).min(2) };
+        osa_distance(&unknown, field) <= max || other == Some(**field)
     };
     missing.iter().filter(alike).min_by_key(|field| osa_distance(&unknown, field)).copied()
 }

@@ -145,7 +145,7 @@ impl Aim {
         let node_fault = match kind {
             Kind::Partition => {
                 let shapes: Vec<Shape> =
-                    Shape::ALL.into_iter().filter(|shape| shape.least() <= nodes).collect();
+                    Shape::ALL.into_iter().filter(|shape| shape.min_nodes() <= nodes).collect();
                 let shape = shapes.choose(rng).copied().unwrap_or(Shape::One);
                 let sever = *[Sever::Hold, Sever::Cut].choose(rng).expect("there are two of them");
                 return Aim::Partition { shape, sever };

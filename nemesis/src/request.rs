@@ -257,8 +257,8 @@ impl Faults {
     /// Returns the number of rounds needed for every fault to hit each of its targets. A round injects each
     /// fault once, so `kill:db,kill:app` needs two.
     pub fn rounds(&self) -> u32 {
-        let most = self.entries.iter().counts_by(|entry| &entry.name).into_values().max().unwrap_or(1);
-        u32::try_from(most).unwrap_or(u32::MAX)
+        let max = self.entries.iter().counts_by(|entry| &entry.name).into_values().max().unwrap_or(1);
+        u32::try_from(max).unwrap_or(u32::MAX)
     }
 
     /// True if a fault targets a link between the [clients](NodeId::CLIENTS) and a node.

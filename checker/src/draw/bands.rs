@@ -99,9 +99,9 @@ fn details_of(on: &Value) -> String {
     if details.is_empty() { String::new() } else { format!(" ({})", details.join(", ")) }
 }
 
-/// Truncates `text` to `most` characters, adding an ellipsis if it was longer.
-fn beginning(text: &str, most: usize) -> String {
-    match text.char_indices().nth(most) {
+/// Truncates `text` to `max` characters, adding an ellipsis if it was longer.
+fn beginning(text: &str, max: usize) -> String {
+    match text.char_indices().nth(max) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }

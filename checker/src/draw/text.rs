@@ -254,24 +254,25 @@ pub(crate) fn op_name(op: &WitnessOp) -> &str {
 }
 
 /// Formats an op, such as "write 7", "cas [1,2] → false", "read nothing" or "r x [… 5], append y 6".
-pub(crate) fn label(op: &WitnessOp, most: usize) -> String {
+pub(crate) fn label(op: &WitnessOp, max: usize) -> String {
     if let (UNNAMED, Some(description)) = (&*op.f, op.value.as_str()) {
         let parts = [Some(description), op.result.as_ref().and_then(Value::as_str)].into_iter().flatten();
-        return parts.map(|part| shortened(part, most.max(RESULT))).collect::<Vec<_>>().join(" → ");
+        return parts.map(|part| shortened(part, max.max(RESULT))).collect::<Vec<_>>().join(" → ");
     }
     if let ("txn", Some(steps)) = (&*op.f, op.value.as_array()) {
-        return shortened(&steps.iter().map(step).collect::<Vec<String>>().join(", "), most);
+        return shortened(&steps.iter().map(step).collect::<Vec<String>>().join(", "), max);
     }
     let value = match &op.value {
         Value::Null if op.standing == Standing::Acknowledged && !matches!(&*op.f, "acquire" | "release") => {
             " nothing".to_owned()
         }
         Value::Null => String::new(),
-        value => format!(" {}", shortened(&value.to_string(), most)),
+        value => format!(" {}", shortened(&value.to_string(), max)),
     };
-    let result = op.result.as_ref().map_or_else(String::new, |result| {
-        format!(" → {}", shortened(&result.to_string(), most.max(RESULT)))
-    });
+    let result = op
+        .result
+        .as_ref()
+        .map_or_else(String::new, |result| format!(" → {}", shortened(&result.to_string(), max.max(RESULT))));
     format!("{}{value}{result}", shortened(&op.f, NAME))
 }
 
@@ -301,15 +302,15 @@ pub fn abridged(sentence: &str) -> Cow<'_, str> {
     Cow::Owned([&sentence[..from], &note, &sentence[to..]].concat())
 }
 
-/// Escapes `text` to fit on one line, and elides its middle if it is longer than `most` characters.
-pub(crate) fn shortened(text: &str, most: usize) -> String {
+/// Escapes `text` to fit on one line, and elides its middle if it is longer than `max` characters.
+pub(crate) fn shortened(text: &str, max: usize) -> String {
     let text = printable(text);
     let length = text.chars().count();
-    if length <= most {
+    if length <= max {
         return text.into_owned();
     }
-    let start: String = text.chars().take(most / 3).collect();
-    let end: String = text.chars().skip(length - (most - most / 3 - 1)).collect();
+    let start: String = text.chars().take(max / 3).collect();
+    let end: String = text.chars().skip(length - (max - max / 3 - 1)).collect();
     format!("{start}…{end}")
 }
 

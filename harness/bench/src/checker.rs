@@ -28,7 +28,7 @@ use measure::Options;
 use output::RowReport;
 use peer::{Compared, Files, Peer};
 use report::exit::{CliError, Exit};
-use report::flags::{LONGEST, in_seconds, seconds, unknown};
+use report::flags::{MAX_TIME_LIMIT, in_seconds, seconds, unknown};
 use report::{RunVerdict, render};
 use rows::{Checks, MAX_COMPARED_OPS, Measurement, Row};
 use runner::results::figures::median;
@@ -111,7 +111,7 @@ pub(super) fn bench(args: CheckerArgs, read_history: ReadHistory) -> Result<Exit
     let pool = rayon::ThreadPoolBuilder::new().num_threads(args.threads);
     pool.build_global().map_err(CliError::internal)?;
     let limit = args.time_limit.unwrap_or(if args.ablation { 10.0 } else { 60.0 });
-    let time = seconds("--time-limit", limit, LONGEST)?;
+    let time = seconds("--time-limit", limit, MAX_TIME_LIMIT)?;
     let budget = Budget { time, ..Budget::default() };
     let options = Options { setup: Setup::default(), budget, runs: args.runs, brief: false };
     if let Some(name) = &args.row {

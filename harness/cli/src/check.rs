@@ -26,7 +26,7 @@ use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, check_online, check_whole, loa
 use history::{Completion, Operation, Plain, Seen, printable, show_value, value_number};
 use output::Checked;
 use report::exit::{CliError, Exit};
-use report::flags::{LONGEST, seconds, writable_file};
+use report::flags::{MAX_TIME_LIMIT, seconds, writable_file};
 use report::formats::TestCase;
 use report::memory::Mark;
 use report::words::quote;
@@ -45,7 +45,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, CliError> {
     let time = match args.time_limit {
         // Allow a limit of 0, because the checker still finds the violations that need no search.
         0.0 => Duration::ZERO,
-        limit => seconds("--time-limit", limit, LONGEST)?,
+        limit => seconds("--time-limit", limit, MAX_TIME_LIMIT)?,
     };
     args.output.reports.check()?;
     args.html.as_deref().map(|page| writable_file("--html", page)).transpose()?;

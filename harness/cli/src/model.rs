@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use history::text::count;
 use model::{Figures, Limit, Limits, SearchVerdict, Unknown};
 use report::exit::{CliError, Exit};
-use report::flags::{LONGEST, did_you_mean, seconds};
+use report::flags::{MAX_TIME_LIMIT, did_you_mean, seconds};
 use report::formats::TestCase;
 use report::signals::stop_on_signal;
 use report::words::{program, quote};
@@ -94,7 +94,8 @@ impl SearchResult {
 /// Runs `harness model`.
 pub(crate) fn model(args: &ModelArgs) -> Result<Exit, CliError> {
     args.output.reports.check()?;
-    let time_limit = args.time_limit.map(|limit| seconds("--time-limit", limit, LONGEST)).transpose()?;
+    let time_limit =
+        args.time_limit.map(|limit| seconds("--time-limit", limit, MAX_TIME_LIMIT)).transpose()?;
     let core: Box<dyn Core> = match args.system.as_str() {
         "raft" => Box::new(raft::Request::from(args)?),
         "cache" => Box::new(cache::Request::from(args)?),

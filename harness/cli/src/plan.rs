@@ -15,10 +15,10 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use nemesis::Faults;
 use report::exit::CliError;
-use report::flags::{LONGEST, did_you_mean, seconds};
+use report::flags::{MAX_TIME_LIMIT, did_you_mean, seconds};
 use runner::systems::{Layout, Lookup, System, catalogue};
 use runner::{
-    Capabilities, CheckOptions, Disk, DiskOptions, LoadOptions, MOST_CLIENTS, MOST_NODES, NetworkKind,
+    Capabilities, CheckOptions, Disk, DiskOptions, LoadOptions, MAX_CLIENTS, MAX_NODES, NetworkKind,
     NetworkOptions, NodeOptions, OutputOptions, Plan, Timeouts,
 };
 use workload::Isolation;
@@ -74,7 +74,7 @@ impl Job {
         for setting in &args.settings {
             settings.insert(setting.name.clone(), resolved_value(setting, &*system)?);
         }
-        args.common.nodes(MOST_NODES)?;
+        args.common.nodes(MAX_NODES)?;
         let layout = system.layout(args.common.chosen_nodes(), &settings).map_err(CliError::usage)?;
         if timeouts.failover.is_some() && !layout.can_show_failover() {
             return Err(CliError::usage(
@@ -148,7 +148,8 @@ impl Job {
 }
 
 fn timeouts(args: &RunFlags) -> Result<Timeouts, CliError> {
-    let timeout = |flag, value: Option<f64>| value.map(|value| seconds(flag, value, LONGEST)).transpose();
+    let timeout =
+        |flag, value: Option<f64>| value.map(|value| seconds(flag, value, MAX_TIME_LIMIT)).transpose();
     Ok(Timeouts {
         start: timeout("--start-timeout", args.start_timeout)?,
         setup: timeout("--setup-timeout", args.setup_timeout)?,
@@ -198,7 +199,7 @@ fn load_options(
 ) -> Result<LoadOptions, CliError> {
     let default = LoadOptions::default();
     Ok(LoadOptions {
-        concurrency: Some(args.common.concurrency(MOST_CLIENTS)?),
+        concurrency: Some(args.common.concurrency(MAX_CLIENTS)?),
         rate: args.common.rate(place.default_rate().unwrap_or(default.rate))?,
         time_limit,
         reads: args.reads.map_or(default.reads, Into::into),

@@ -164,7 +164,7 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, CliError> {
 /// Allows the maximum number of concurrent runs when this finding is rechecked. Real runs mostly wait, so
 /// there can be more of them than cores.
 fn with_any_threads(mut saved: SavedFinding) -> SavedFinding {
-    saved.threads = report::threads::MOST;
+    saved.threads = report::threads::MAX_THREADS;
     saved
 }
 

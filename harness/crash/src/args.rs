@@ -9,7 +9,7 @@ use itertools::Itertools;
 use report::Output;
 use report::exit::CliError;
 use report::flag_words::changed_flags;
-use report::flags::{LONGEST, did_you_mean, seconds, writable_directory};
+use report::flags::{MAX_TIME_LIMIT, did_you_mean, seconds, writable_directory};
 use report::words::{program, quote};
 
 use crate::case::CrashCase;
@@ -81,13 +81,13 @@ impl CrashSettings {
         writable_directory("--out", &out)?;
         output.reports.check()?;
 
-        let reduce_for = seconds("--reduce-for", case.reduce_for, LONGEST)?;
+        let reduce_for = seconds("--reduce-for", case.reduce_for, MAX_TIME_LIMIT)?;
         Ok(CrashSettings {
             seed: case.seed.take().unwrap_or_else(|| u64::from(rand::random::<u32>())),
             reduce_for: (!case.no_shrink).then_some(reduce_for),
             rules: case.model.rules(),
-            time_limit: seconds("--time-limit", case.time_limit, LONGEST)?,
-            check_timeout: seconds("--check-timeout", case.check_timeout, LONGEST)?,
+            time_limit: seconds("--time-limit", case.time_limit, MAX_TIME_LIMIT)?,
+            check_timeout: seconds("--check-timeout", case.check_timeout, MAX_TIME_LIMIT)?,
             case,
             out,
             output,

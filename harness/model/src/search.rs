@@ -331,10 +331,10 @@ where
         if stop.load(Ordering::Relaxed) {
             return Some(Limit::Interrupted);
         }
-        if states.is_some_and(|most| self.unique.load(Ordering::Relaxed) >= most) {
+        if states.is_some_and(|max| self.unique.load(Ordering::Relaxed) >= max) {
             return Some(Limit::States);
         }
-        time.is_some_and(|most| self.started.elapsed() >= most).then_some(Limit::Time)
+        time.is_some_and(|max| self.started.elapsed() >= max).then_some(Limit::Time)
     }
 
     /// The steps to a state: follows the parents back to an initial state, then repeats the steps forward.

@@ -12,7 +12,7 @@ use crate::exit::CliError;
 use crate::overwrite::may_replace;
 
 /// The longest time limit: 30 days.
-pub const LONGEST: Duration = Duration::from_hours(30 * 24);
+pub const MAX_TIME_LIMIT: Duration = Duration::from_hours(30 * 24);
 
 /// Returns the error for an unknown name. It suggests a similar name, or else lists the known ones.
 pub fn unknown(flag: &str, what: &str, name: &str, known: &[impl AsRef<str>]) -> CliError {
@@ -55,11 +55,11 @@ pub fn in_seconds(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Converts a flag's value in seconds to a `Duration`. Rejects a value that isn't positive or exceeds `most`.
-pub fn seconds(flag: &str, value: f64, most: Duration) -> Result<Duration, CliError> {
-    if value > most.as_secs_f64() {
-        let most = most.as_secs();
-        return Err(CliError::usage(format_args!("{flag} {value:?}: must be at most {most} s")));
+/// Converts a flag's value in seconds to a `Duration`. Rejects a value that isn't positive or exceeds `max`.
+pub fn seconds(flag: &str, value: f64, max: Duration) -> Result<Duration, CliError> {
+    if value > max.as_secs_f64() {
+        let max = max.as_secs();
+        return Err(CliError::usage(format_args!("{flag} {value:?}: must be at most {max} s")));
     }
     match Duration::try_from_secs_f64(value) {
         Ok(duration) if !duration.is_zero() => Ok(duration),

@@ -60,7 +60,7 @@ pub use execution::record::{Observed, RealRun};
 pub use execution::{ModelError, model_of, time_for_faults};
 pub use heal::{heal, helper};
 pub use settings::options::{
-    CheckOptions, Disk, DiskOptions, InjectionOptions, Keep, LoadOptions, MOST_CLIENTS, MOST_NODES,
+    CheckOptions, Disk, DiskOptions, InjectionOptions, Keep, LoadOptions, MAX_CLIENTS, MAX_NODES,
     NetworkKind, NetworkOptions, NodeOptions, OutputOptions, Reads, ScriptedOp,
 };
 pub use system_file::url::Password;

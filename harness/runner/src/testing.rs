@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use nemesis::{Effect, Fault, Time};
 use report::InjectedFault;
-use workload::PATIENCE;
+use workload::OP_TIMEOUT;
 
 use crate::cluster::plan::Plan;
 use crate::systems::{Lookup, find};
@@ -44,7 +44,7 @@ pub(crate) fn stop_clock() -> StoppedClock {
 
 /// Advances a stopped clock beyond the timeout of the ops that have begun.
 pub(crate) async fn let_ops_time_out() {
-    tokio::time::advance(2 * PATIENCE).await;
+    tokio::time::advance(2 * OP_TIMEOUT).await;
 }
 
 /// Returns the record of a fault that lasted from 1 s to 2 s, and overlapped with one op.

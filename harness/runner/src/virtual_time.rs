@@ -28,7 +28,7 @@ use crate::cluster::disks::traced::DiskRequest;
 use crate::cluster::places::traced::{Inspection, REQUEST, RUN_DIRECTORY, Request};
 use crate::cluster::plan::Plan;
 use crate::directory::{copy_without_data, protect_files};
-use crate::settings::options::MOST_NODES;
+use crate::settings::options::MAX_NODES;
 
 /// `start_afresh` advances the virtual clock to a multiple of this interval, so that the run's start time
 /// doesn't depend on earlier work.
@@ -99,7 +99,7 @@ impl Machine {
     /// The program's standard input begins with `input`. Unlike arguments, the input can be of any length,
     /// and other users can't read it.
     pub fn run(&self, arguments: &[String], input: &[u8]) -> io::Result<Option<String>> {
-        let nodes = (1..=MOST_NODES).map(NodeId).map(|node| (address(node), node.to_string()));
+        let nodes = (1..=MAX_NODES).map(NodeId).map(|node| (address(node), node.to_string()));
         let mut cluster = Cluster::new(nodes.chain([(address(NodeId::CLIENTS), "clients".to_owned())]));
         cluster.delay = self.link_delay;
         cluster.sync_time = self.sync_time;

@@ -48,7 +48,7 @@ pub(crate) mod pair {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<(Duration, Duration), D::Error> {
-        let [Written(least), Written(most)] = Deserialize::deserialize(from)?;
-        Ok((least, most))
+        let [Written(min), Written(max)] = Deserialize::deserialize(from)?;
+        Ok((min, max))
     }
 }

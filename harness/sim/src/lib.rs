@@ -51,7 +51,7 @@ pub use run::options::RunOptions;
 pub use run::plan::Plan;
 pub use run::settings::{Limits, OperatorRequest, SimSettings};
 pub use run::variant::{OptionError, Placement};
-pub use run::{CheckedRun, MOST_OPS, PowerCut, RunConfig, RunResult};
+pub use run::{CheckedRun, MAX_OPS, PowerCut, RunConfig, RunResult};
 pub use shrink::NotShrunk;
 pub use shrink::recorded_ops::ReplayOp;
 pub use shrink::replay_file::{RecordedRun, ReplayError, ReplayFile, Shrunk};

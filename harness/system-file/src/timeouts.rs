@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use workload::PATIENCE;
+use workload::OP_TIMEOUT;
 
 /// How long a cluster may take to start, unless its system or the user says otherwise.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -55,7 +55,7 @@ impl Timeouts {
 
     /// Returns the timeout for each client op.
     pub fn for_op(self) -> Duration {
-        self.op.unwrap_or(PATIENCE)
+        self.op.unwrap_or(OP_TIMEOUT)
     }
 
     /// Returns the timeout for a client program to start.

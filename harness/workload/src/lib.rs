@@ -63,7 +63,7 @@ pub use per_key::{PerKey, Subject, per_key};
 pub use queue::{GROUP_REDELIVERY, queue};
 pub use registers::{Registers, Values};
 pub use sets::Sets;
-pub use slots::{ClientSlots, FIRST_REST, PATIENCE, Slots, Turn};
+pub use slots::{ClientSlots, FIRST_BACKOFF, OP_TIMEOUT, Slots, Turn};
 pub use transactions::Isolation;
 pub use transfers::Transfers;
 pub use unique_ids::UniqueIds;

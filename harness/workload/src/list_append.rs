@@ -150,10 +150,10 @@ impl Generator for Txns {
         }
         let process = now.free[self.rng.random_range(0..now.free.len())];
         let clients = now.free.len() + self.open.len();
-        let most = (clients / 4).max(usize::from(clients > 1));
+        let max = (clients / 4).max(usize::from(clients > 1));
         let long = self.long.as_mut().and_then(|long| {
             let value = |is_marked| next_value(&mut self.last, true, is_marked);
-            long.next((now.time, process), most, &mut self.rng, value)
+            long.next((now.time, process), max, &mut self.rng, value)
         });
         let steps = long.unwrap_or_else(|| {
             let length = self.rng.random_range(1..=self.longest);

@@ -12,7 +12,7 @@
 //! * After `fail` or `info`, a slot *backs off* exponentially before its next op. Otherwise a dead node,
 //!   which fails thousands of ops a second, would flood the history. A replacement process backs off too,
 //!   because its node may be the same or just as unhealthy.
-//! * By default, an op times out after [`PATIENCE`], however many calls it takes. It may still take effect
+//! * By default, an op times out after [`OP_TIMEOUT`], however many calls it takes. It may still take effect
 //!   afterwards.
 //! * With real nodes, clients [stay with a node that times out](ClientSlots::persistent).
 //!
@@ -36,11 +36,11 @@ use history::{Key, Kind, NodeId, Observation, Process};
 use crate::generator::{Generator, Next, Now};
 
 /// The default time that a client waits for the outcome of an op.
-pub const PATIENCE: Duration = Duration::from_secs(1);
+pub const OP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The backoff after the first `fail` or `info`. It doubles with each consecutive failure.
-pub const FIRST_REST: Duration = Duration::from_millis(50);
+pub const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 /// The maximum backoff.
-pub(crate) const LONGEST_REST: Duration = Duration::from_millis(500);
+pub(crate) const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The next action for the runner or the simulator, as returned by `ClientSlots::next`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -338,7 +338,7 @@ impl<G: Generator> ClientSlots<G> {
 fn backoff(failures: u32) -> u64 {
     let backoff = match failures {
         0 => Duration::ZERO,
-        some => FIRST_REST.saturating_mul(1 << (some - 1).min(8)).min(LONGEST_REST),
+        some => FIRST_BACKOFF.saturating_mul(1 << (some - 1).min(8)).min(MAX_BACKOFF),
     };
     u64::try_from(backoff.as_nanos()).expect("a backoff is short")
 }

@@ -559,14 +559,14 @@ impl Process {
         Ok(has_daemons || !followers(Path::new(PROC), self.pid()).is_empty())
     }
 
-    /// Sends SIGTERM, and kills any process that is still running after `patience`. The status is SIGKILL
+    /// Sends SIGTERM, and kills any process that is still running after `grace_period`. The status is SIGKILL
     /// even if only a descendant had to be killed, because this process may just be a wrapper for the server.
-    pub fn stop(&mut self, patience: Duration) -> io::Result<Ending> {
-        self.stop_with(Signal::SIGTERM, patience)
+    pub fn stop(&mut self, grace_period: Duration) -> io::Result<Ending> {
+        self.stop_with(Signal::SIGTERM, grace_period)
     }
 
     /// Like `stop`, but sends `signal` instead of SIGTERM.
-    pub fn stop_with(&mut self, signal: Signal, patience: Duration) -> io::Result<Ending> {
+    pub fn stop_with(&mut self, signal: Signal, grace_period: Duration) -> io::Result<Ending> {
         let earlier = self.ended()?.is_some();
         if earlier {
             return self.wait(earlier);
@@ -575,7 +575,7 @@ impl Process {
         self.signal(signal)?;
         self.signal(Signal::SIGCONT)?; // a stopped process does not handle other signals
         self.release();
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + grace_period;
         while !self.has_ended(WaitPidFlag::WNOHANG)? {
             if Instant::now() >= deadline {
                 return self.kill();

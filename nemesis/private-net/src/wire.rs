@@ -258,6 +258,6 @@ fn happens(percent: u8, rng: &mut ChaCha8Rng) -> bool {
     rng.random_range(0..100) < percent
 }
 
-fn between([least, most]: [Duration; 2], rng: &mut ChaCha8Rng) -> Duration {
-    rng.random_range(least..=most)
+fn between([min, max]: [Duration; 2], rng: &mut ChaCha8Rng) -> Duration {
+    rng.random_range(min..=max)
 }

@@ -87,7 +87,7 @@ pub(crate) fn skew(rng: &mut impl Rng) -> Skew {
     match rng.random_range(0..3) {
         0 => Skew::Jump { by: shift(magnitude(20, 120_000, rng)) },
         1 => {
-            let percent = rng.random_range(1..=Skew::MOST_DRIFT);
+            let percent = rng.random_range(1..=Skew::MAX_DRIFT);
             Skew::Drift { percent: if ahead { percent } else { -percent } }
         }
         _ => {
@@ -136,7 +136,7 @@ mod tests {
             assert!(!conditions_of_connections(&mut rng).is_fine_on_connections());
             match skew(&mut rng) {
                 Skew::Jump { by } | Skew::Strobe { by, .. } => assert!(by.size() >= Span::millis(20)),
-                Skew::Drift { percent } => assert!(percent != 0 && percent.abs() <= Skew::MOST_DRIFT),
+                Skew::Drift { percent } => assert!(percent != 0 && percent.abs() <= Skew::MAX_DRIFT),
             }
             assert_ne!(pace(&mut rng), Pace::Sync(Span(0)));
         }

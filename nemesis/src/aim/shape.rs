@@ -44,7 +44,7 @@ pub enum Shape {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Impossible {
     /// The shape needs more nodes.
-    #[error("a partition of shape `{shape}` needs {} nodes, but there are {nodes}", shape.least())]
+    #[error("a partition of shape `{shape}` needs {} nodes, but there are {nodes}", shape.min_nodes())]
     TooFew {
         /// The requested partition shape.
         shape: Shape,
@@ -75,7 +75,7 @@ impl Shape {
     }
 
     /// Returns the minimum number of nodes for this shape.
-    pub(crate) fn least(self) -> usize {
+    pub(crate) fn min_nodes(self) -> usize {
         match self {
             Shape::Ring | Shape::Bridge => 3,
             _ => 2,
@@ -90,7 +90,7 @@ impl Shape {
         leader: Option<NodeId>,
         rng: &mut impl Rng,
     ) -> Result<Grudge, Impossible> {
-        if nodes.len() < self.least() {
+        if nodes.len() < self.min_nodes() {
             return Err(Impossible::TooFew { shape: self, nodes: nodes.len() });
         }
         let leader = leader.filter(|leader| nodes.contains(leader));
@@ -192,7 +192,7 @@ mod tests {
                 let grudge = match shape.grudge(&nodes, Some(leader), &mut rng) {
                     Ok(grudge) => grudge,
                     Err(why) => {
-                        prop_assert!(nodes.len() < shape.least(), "{why}");
+                        prop_assert!(nodes.len() < shape.min_nodes(), "{why}");
                         continue;
                     }
                 };

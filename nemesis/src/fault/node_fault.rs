@@ -42,7 +42,7 @@ pub enum Skew {
 
 impl Skew {
     /// The maximum drift, in percent.
-    pub const MOST_DRIFT: i8 = 50;
+    pub const MAX_DRIFT: i8 = 50;
 }
 
 impl fmt::Display for Skew {

@@ -101,8 +101,7 @@ impl Generator {
         if weights.is_empty() {
             return self.steps;
         }
-        let about =
-            |least, most, rng: &mut ChaCha8Rng| Wait::About(Span::millis(magnitude(least, most, rng)));
+        let about = |min, max, rng: &mut ChaCha8Rng| Wait::About(Span::millis(magnitude(min, max, rng)));
         let calm = random.calm.unwrap_or_else(|| about(1_000, 6_000, &mut self.rng));
         let faulty = random.faulty.unwrap_or_else(|| about(4_000, 16_000, &mut self.rng));
         let gap = about(100, 1_000, &mut self.rng);
@@ -149,7 +148,7 @@ impl Generator {
     /// time at which to cut the power.
     fn slow_disks_before_power_failure(&mut self, now: Time, phase_end: Time) -> Time {
         let [sync, wait, length] = [(20, 90), (100, 500), (600, 1_200)]
-            .map(|(least, most)| Span::millis(self.rng.random_range(least..=most)));
+            .map(|(min, max)| Span::millis(self.rng.random_range(min..=max)));
         let until = now.after(length.duration());
         if until > phase_end || self.rng.random_ratio(1, 8) {
             return now;
@@ -191,8 +190,8 @@ impl Generator {
     fn add_fault(&mut self, kind: Kind, at: Time, phase_end: Time) {
         let aim = self.aim(kind);
         let count = unavailable_by(&aim, self.nodes);
-        let (least, most) = kind.properties().millis;
-        let mut length = magnitude(least, most, &mut self.rng);
+        let (min, max) = kind.properties().millis;
+        let mut length = magnitude(min, max, &mut self.rng);
         let is_permanent = kind == Kind::BitFlip;
         let blackout = self.rng.random_ratio(1, 8);
         let end = |length| at.after(Span::millis(length).duration()).min(phase_end);

@@ -292,8 +292,8 @@ fn any_step() -> impl Strategy<Value = Step> {
         (0_u64..20_000).prop_map(Start::After),
         Just(Start::When(Happening::LeaderChanged)),
     ];
-    let wait = |least: u64| {
-        let span = (least..4_000).prop_map(Span::millis);
+    let wait = |min: u64| {
+        let span = (min..4_000).prop_map(Span::millis);
         prop_oneof![span.clone().prop_map(Wait::Exactly), span.prop_map(Wait::About)]
     };
     let kind = proptest::sample::select(Kind::GENERIC.to_vec());

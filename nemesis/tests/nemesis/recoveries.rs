@@ -195,7 +195,7 @@ fn lagging_node_is_crashed_until_it_has_no_further_rare_operation() {
         }
         crashes
     };
-    let most_crashes = |operations| steps.iter().map(|step| crashes(step, operations)).max();
+    let max_crashes = |operations| steps.iter().map(|step| crashes(step, operations)).max();
     // Expect one crash per rare operation and a final crash when the wait times out, up to 16 in total.
-    assert_eq!([0, 5, 99].map(most_crashes), [Some(1), Some(6), Some(16)]);
+    assert_eq!([0, 5, 99].map(max_crashes), [Some(1), Some(6), Some(16)]);
 }

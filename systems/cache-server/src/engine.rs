@@ -30,7 +30,7 @@ impl Engine {
 
     /// Returns the maximum length of a key or value, in bytes.
     pub(crate) fn longest(&self) -> usize {
-        if let Engine::Alone(_) = self { request::LONGEST } else { request::LONGEST_IN_CLUSTER }
+        if let Engine::Alone(_) = self { request::MAX_STRING_SIZE } else { request::MAX_CLUSTER_STRING_SIZE }
     }
 
     pub(crate) fn limit(&self) -> Limit {

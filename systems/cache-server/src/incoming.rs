@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use cache::replication::{Frame, Hello};
-use cache::request::LONGEST_IN_CLUSTER;
+use cache::request::MAX_CLUSTER_STRING_SIZE;
 use mio::net::TcpStream;
 use node::tls::Stream;
 use node::{Generation, Password, Security};
@@ -115,7 +115,7 @@ impl Incoming {
         }
         if self.bytes.len() < 4 + length {
             // Reserve space up front, so that a long message isn't copied repeatedly as it arrives.
-            self.bytes.reserve((4 + length - self.bytes.len()).min(LONGEST_IN_CLUSTER));
+            self.bytes.reserve((4 + length - self.bytes.len()).min(MAX_CLUSTER_STRING_SIZE));
             return Ok(None);
         }
         let frame: Bytes = self.bytes.split_to(4 + length).freeze().slice(4..);

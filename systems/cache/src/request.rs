@@ -9,9 +9,9 @@ use std::ops::Range;
 use bytes::Bytes;
 
 /// The maximum string length on a standalone server, in bytes.
-pub const LONGEST: usize = 512 << 20;
+pub const MAX_STRING_SIZE: usize = 512 << 20;
 /// The maximum string length in a cluster, in bytes. It is lower because strings must be sent to replicas.
-pub const LONGEST_IN_CLUSTER: usize = 32 << 20;
+pub const MAX_CLUSTER_STRING_SIZE: usize = 32 << 20;
 /// The maximum number of strings in a request, as in Redis. The request size limit also applies.
 const MAX_WORDS: usize = i32::MAX as usize;
 /// The maximum number of strings in a request to a cluster. The limit is lower than on a standalone server,
@@ -68,7 +68,7 @@ fn list(bytes: &[u8], longest: usize, words: &mut Vec<Range<usize>>) -> Result<F
         return Ok(Found::Part(bytes.len() + 1));
     };
     let count = usize::try_from(count).unwrap_or(0); // Redis treats a negative count as 0.
-    let max_words = if longest > LONGEST_IN_CLUSTER { MAX_WORDS } else { MAX_CLUSTER_WORDS };
+    let max_words = if longest > MAX_CLUSTER_STRING_SIZE { MAX_WORDS } else { MAX_CLUSTER_WORDS };
     if count > max_words {
         return Err(Malformed::new("invalid multibulk length"));
     }
@@ -242,7 +242,7 @@ mod tests {
             return typed(bytes);
         }
         let mut words = Vec::new();
-        let Found::Whole(length) = find(bytes, LONGEST, &mut words)? else { return Ok(None) };
+        let Found::Whole(length) = find(bytes, MAX_STRING_SIZE, &mut words)? else { return Ok(None) };
         Ok(Some((words.into_iter().map(|word| Bytes::copy_from_slice(&bytes[word])).collect(), length)))
     }
 
@@ -298,7 +298,7 @@ mod tests {
         let words = 2_000_000;
         let request = [format!("*{words}\r\n").as_bytes(), &b"$1\r\na\r\n".repeat(words)].concat();
         assert_eq!(all(&request).unwrap()[0].len(), words);
-        assert!(find(&request, LONGEST_IN_CLUSTER, &mut Vec::new()).is_err());
+        assert!(find(&request, MAX_CLUSTER_STRING_SIZE, &mut Vec::new()).is_err());
     }
 
     proptest! {
@@ -323,7 +323,7 @@ mod tests {
             let mut rest = &bytes[..];
             let mut arrived = 0;
             while !rest.is_empty() {
-                match find(&rest[..arrived], LONGEST, &mut words).unwrap() {
+                match find(&rest[..arrived], MAX_STRING_SIZE, &mut words).unwrap() {
                     Found::Whole(length) => {
                         read.push(words.drain(..).map(|word| rest[word].to_vec()).collect::<Vec<_>>());
                         rest = &rest[length..];
@@ -356,7 +356,7 @@ mod tests {
                 bytes.truncate(length.index(bytes.len()));
             }
             let mut words = Vec::new();
-            let ours = match find(&bytes, LONGEST, &mut words) {
+            let ours = match find(&bytes, MAX_STRING_SIZE, &mut words) {
                 Ok(Found::Whole(length)) if bytes[0] == b'*' && !words.is_empty() => {
                     Some((words.iter().map(|word| bytes[word.clone()].to_vec()).collect::<Vec<_>>(), length))
                 }

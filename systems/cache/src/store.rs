@@ -150,15 +150,15 @@ impl Store {
         self.len() == 0
     }
 
-    /// Removes up to `most` expired keys. Returns true if expired keys remain.
-    pub fn expire(&mut self, now: Millis, most: usize) -> bool {
-        self.expire_noting(now, most, &mut ());
+    /// Removes up to `max` expired keys. Returns true if expired keys remain.
+    pub fn expire(&mut self, now: Millis, max: usize) -> bool {
+        self.expire_noting(now, max, &mut ());
         self.has_expired_keys(now)
     }
 
-    /// Removes up to `most` expired keys, and records each removal in the journal.
-    pub fn expire_noting(&mut self, now: Millis, most: usize, journal: &mut impl Journal) {
-        let mut left = most;
+    /// Removes up to `max` expired keys, and records each removal in the journal.
+    pub fn expire_noting(&mut self, now: Millis, max: usize, journal: &mut impl Journal) {
+        let mut left = max;
         for (database, keys) in once(&mut self.keys).chain(&mut self.others).enumerate() {
             while left > 0
                 && keys.next_due().is_some_and(|at| at <= now)

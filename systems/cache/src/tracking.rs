@@ -25,7 +25,7 @@ use crate::effect::Changes;
 use crate::slots::{SLOTS, slot};
 
 /// The default limit on the number of (key, client) pairs in the table.
-pub(crate) const MOST: usize = 1_000_000;
+pub(crate) const DEFAULT_MAX_PAIRS: usize = 1_000_000;
 
 /// The maximum number of pending invalidations per client. Beyond that, the client must discard its whole
 /// cache.
@@ -89,9 +89,9 @@ pub struct Tracking {
     clients: BTreeMap<ClientId, Client>,
     /// The clients that have read each key. The table is partitioned by ranges of hash slots.
     parts: Vec<IndexMap<Box<[u8]>, Readers, SeedableRandomState>>,
-    /// The current number of (key, client) pairs. `most` is the limit.
+    /// The current number of (key, client) pairs. `max` is the limit.
     pairs: usize,
-    most: usize,
+    max: usize,
     /// A counter that selects the key to evict when the table is full.
     next: usize,
     /// The clients in broadcast mode.
@@ -146,7 +146,7 @@ impl Tracking {
             clients: BTreeMap::new(),
             parts: vec![IndexMap::with_hasher(hasher); parts],
             pairs: 0,
-            most: MOST,
+            max: DEFAULT_MAX_PAIRS,
             next: 0,
             broadcasts: BTreeSet::new(),
             notices: Notices::default(),
@@ -383,7 +383,7 @@ impl Tracking {
     /// Evicts keys until the table is within its limit. Visits the parts round-robin, so that none is drained
     /// first.
     fn shrink(&mut self) {
-        while self.pairs > self.most {
+        while self.pairs > self.max {
             self.next = self.next.wrapping_add(1);
             let parts = self.parts.len();
             let part =

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use events::access::{AccessError, Caller};
-use events::append::{Invalid, LONGEST_NAME};
+use events::append::{Invalid, MAX_NAME_LENGTH};
 use events::{EventId, Expected};
 use futures_util::{Stream, StreamExt as _, future, stream};
 use tokio::sync::mpsc;
@@ -124,7 +124,7 @@ impl Call {
         }
         loop {
             let message = collected.share.wait(messages.message()).await?;
-            let Some(message) = message.map_err(|why| received(why, writer.most))? else { return Ok(None) };
+            let Some(message) = message.map_err(|why| received(why, writer.max))? else { return Ok(None) };
             let Some(mut batch) = collected.add(message)?.map(Box::new) else { continue };
             // Preparing a metadata write can wait for the cluster. Finish it before reading the next append,
             // which could otherwise overtake this append.
@@ -195,7 +195,7 @@ async fn append(caller: &Caller, writer: &Writer, mut batch: Box<Batch>) -> Batc
     // Copy the name, because a slice would keep the whole message in memory until the client reads the
     // response.
     let name = options.stream_identifier.as_ref().map(|stream| &stream.stream_name);
-    let name = name.filter(|name| name.len() <= LONGEST_NAME);
+    let name = name.filter(|name| name.len() <= MAX_NAME_LENGTH);
     let name = name.map_or_else(Bytes::new, |name| Bytes::copy_from_slice(name));
     let done = async {
         if let Some(rejection) = batch.rejection.take() {
@@ -259,7 +259,7 @@ struct Batch {
 const MESSAGE: usize = 256;
 
 impl Batch {
-    fn add(&mut self, message: BatchAppendReq, most: usize) {
+    fn add(&mut self, message: BatchAppendReq, max: usize) {
         self.correlation = message.correlation_id;
         if self.options.is_none() {
             self.options = message.options;
@@ -278,8 +278,8 @@ impl Batch {
         }
         // Reject early only at twice the limit, because `size` is an estimate. The exact size is checked once
         // the append is complete.
-        if self.size > 2 * most {
-            self.reject(Invalid::Size { size: self.size, most }.into());
+        if self.size > 2 * max {
+            self.reject(Invalid::Size { size: self.size, max }.into());
         }
     }
 
@@ -294,7 +294,7 @@ impl Batch {
 /// The appends of a call that are not complete yet.
 struct Collected {
     /// The maximum size of an append, in bytes.
-    most: usize,
+    max: usize,
     open: BTreeMap<EventId, Batch>,
     /// The total size of the incomplete appends, in bytes.
     size: usize,
@@ -304,7 +304,7 @@ struct Collected {
 
 impl Collected {
     fn new(writer: &Writer) -> Collected {
-        Collected { most: writer.most, open: BTreeMap::new(), size: 0, share: writer.incomplete.share() }
+        Collected { max: writer.max, open: BTreeMap::new(), size: 0, share: writer.incomplete.share() }
     }
 
     /// Adds a message to its append, and returns the append once it is complete. Rejecting an append doesn't
@@ -313,7 +313,7 @@ impl Collected {
     /// # Errors
     /// Fails if too many appends are incomplete, which ends the call.
     fn add(&mut self, message: BatchAppendReq) -> Result<Option<Batch>, Error> {
-        let most = self.most;
+        let max = self.max;
         let number = match convert::id(message.correlation_id.as_ref()) {
             Ok(number) => number,
             Err(why) => {
@@ -325,21 +325,21 @@ impl Collected {
         if message.is_final {
             let mut batch = self.open.remove(&number).unwrap_or_default();
             self.size -= batch.size;
-            batch.add(message, most);
+            batch.add(message, max);
             // Keep counting a complete append's memory while it waits to execute.
             self.share.set(self.size + batch.size);
             return Ok(Some(batch));
         }
-        self.change(number, |batch| batch.add(message, most));
+        self.change(number, |batch| batch.add(message, max));
         self.share.set(self.size);
         // The call has buffered too much. Reject this append instead of waiting for memory, because waiting
         // would block the messages that complete the other appends.
-        if self.size > 4 * most {
+        if self.size > 4 * max {
             let why = "this call has too much data in incomplete appends: finish some appends first";
             self.change(number, |batch| batch.reject(Error::Request(why.into())));
             self.share.set(self.size);
         }
-        if self.size > 4 * most {
+        if self.size > 4 * max {
             Err(Error::Request("too many appends are incomplete".into()))
         } else {
             Ok(None)

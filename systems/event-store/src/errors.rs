@@ -85,15 +85,15 @@ pub(crate) fn answered(
     }
 }
 
-/// Converts gRPC's "message too large" error to our "append too large" error, where `most` is the size limit.
+/// Converts gRPC's "message too large" error to our "append too large" error, where `max` is the size limit.
 /// Returns other errors unchanged.
-pub(crate) fn received(why: Status, most: usize) -> Status {
+pub(crate) fn received(why: Status, max: usize) -> Status {
     if why.code() != Code::OutOfRange {
         return why;
     }
     // The gRPC library only reports the length in its message: "found 20000000 bytes, the limit is: …".
     let size = why.message().split(' ').find_map(|word| word.parse().ok());
-    size.map_or(why, |size| Error::from(Invalid::Size { size, most }).into())
+    size.map_or(why, |size| Error::from(Invalid::Size { size, max }).into())
 }
 
 /// Returns the numeric code that errors use for an expected state.
@@ -180,8 +180,8 @@ impl From<Error> for Status {
                 exception(Code::FailedPrecondition, "wrong-expected-version", message, more)
             }
             Error::Refused(StoreError::Malformed(why), _) => Status::internal(format!("the command {why}")),
-            Error::Invalid(why @ Invalid::Size { most, .. }) => {
-                let more = [("maximum-append-size", most.to_string())];
+            Error::Invalid(why @ Invalid::Size { max, .. }) => {
+                let more = [("maximum-append-size", max.to_string())];
                 let name = "maximum-append-size-exceeded";
                 let message = format!("{why}: that is --max-append-size of the server");
                 exception(Code::InvalidArgument, name, message, more)
@@ -228,8 +228,8 @@ impl Error {
                 };
                 (Code::AlreadyExists, packed("WrongExpectedVersion", &details))
             }
-            Error::Invalid(Invalid::Size { most, .. }) => {
-                let max_append_size = u32::try_from(*most).unwrap_or(u32::MAX);
+            Error::Invalid(Invalid::Size { max, .. }) => {
+                let max_append_size = u32::try_from(*max).unwrap_or(u32::MAX);
                 let details = MaximumAppendSizeExceeded { max_append_size };
                 (Code::InvalidArgument, packed("MaximumAppendSizeExceeded", &details))
             }

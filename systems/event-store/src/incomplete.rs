@@ -18,7 +18,7 @@ const MIN_LIMIT: usize = 4 * crate::args::MAX_APPEND_SIZE;
 pub(crate) struct Incomplete {
     calls: Arc<Mutex<Calls>>,
     /// The limit, in bytes.
-    most: usize,
+    max: usize,
 }
 
 #[derive(Default)]
@@ -31,8 +31,8 @@ struct Calls {
 
 impl Default for Incomplete {
     fn default() -> Incomplete {
-        let most = usize::try_from(node::memory() / 8).unwrap_or(usize::MAX).max(MIN_LIMIT);
-        Incomplete { calls: Arc::default(), most }
+        let max = usize::try_from(node::memory() / 8).unwrap_or(usize::MAX).max(MIN_LIMIT);
+        Incomplete { calls: Arc::default(), max }
     }
 }
 
@@ -72,7 +72,7 @@ impl Share {
             calls.all.insert(number, (size, self.cancelled.clone()));
             self.number = Some(number);
         }
-        while calls.size > self.of.most
+        while calls.size > self.of.max
             && let Some((_, (size, call))) = calls.all.pop_first()
         {
             calls.size -= size;
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn longest_idle_call_is_cancelled() {
-        let incomplete = Incomplete { calls: Arc::default(), most: 100 };
+        let incomplete = Incomplete { calls: Arc::default(), max: 100 };
         let mut calls = [(); 3].map(|()| incomplete.share());
         for (call, size, expected) in [
             (0, 40, [false; 3]),

@@ -113,7 +113,7 @@ impl Service {
             Ok(other) => {
                 return Err(Status::internal(format!("unexpected response to an append: {other:?}")));
             }
-            Err(Error::Invalid(Invalid::Size { size, most })) => return Err(too_large(size, most)),
+            Err(Error::Invalid(Invalid::Size { size, max })) => return Err(too_large(size, max)),
             Err(why) => return Err(self.redirect.apply(why.into()).await),
         };
         // The store's rejection names only one stream, so check the other conditions against the local state.
@@ -133,12 +133,12 @@ impl StreamsService for Service {
         let mut requests = request.into_inner();
         let mut decoded = Decoded::default();
         let mut size = 0;
-        let most = self.writer.most;
+        let max = self.writer.max;
         let mut share = self.writer.incomplete.share();
-        while let Some(request) = share.wait(requests.message()).await?.map_err(|why| received(why, most))? {
+        while let Some(request) = share.wait(requests.message()).await?.map_err(|why| received(why, max))? {
             size += weight(&request);
-            if size > 2 * most {
-                return Err(too_large(size, most));
+            if size > 2 * max {
+                return Err(too_large(size, max));
             }
             share.set(size);
             let stream = Bytes::from(request.stream);
@@ -147,7 +147,7 @@ impl StreamsService for Service {
                 decoded.append.events.push((stream.clone(), new_event(decode(record)?)?));
             }
         }
-        if let Err(Invalid::Twice(stream)) = decoded.append.check(most) {
+        if let Err(Invalid::Twice(stream)) = decoded.append.check(max) {
             let stream = String::from_utf8_lossy(&stream).into_owned();
             let message = format!("Stream '{stream}' is already part of this append session.");
             let details = Conflict { stream, ..Conflict::default() };
@@ -188,8 +188,8 @@ impl StreamsService for Service {
         }
         let size = decoded.append.size();
         let mut share = self.writer.incomplete.share();
-        if size > self.writer.most {
-            return Err(too_large(size, self.writer.most));
+        if size > self.writer.max {
+            return Err(too_large(size, self.writer.max));
         }
         share.set(size);
         let _room = share.wait(self.writer.reserve_memory(size)).await?;
@@ -286,9 +286,9 @@ fn sentence(Conflict { stream, expected_state, actual_state }: &Conflict) -> Str
     format!("Nothing was appended: stream '{stream}' {why}.")
 }
 
-fn too_large(size: usize, most: usize) -> Status {
-    let message = Status::from(Error::from(Invalid::Size { size, most })).message().to_owned();
-    let details = SizeExceeded { size: signed(size), max_size: signed(most) };
+fn too_large(size: usize, max: usize) -> Status {
+    let message = Status::from(Error::from(Invalid::Size { size, max })).message().to_owned();
+    let details = SizeExceeded { size: signed(size), max_size: signed(max) };
     detailed(Code::Aborted, message, "AppendTransactionSizeExceeded", &details)
 }
 

@@ -124,12 +124,12 @@ impl ReadOptions {
         let is_back = options.read_direction() == read_req::ReadDirection::Backwards;
         let ids_in_halves = convert::wants_halves(options.uuid_option.as_ref());
         // A request without a limit on the number of events is a subscription.
-        let most = match options.count_option {
-            Some(CountOption::Count(most)) => Some(most),
+        let max = match options.count_option {
+            Some(CountOption::Count(max)) => Some(max),
             Some(CountOption::Subscription(_)) => None,
             None => return Err(missing("count")),
         };
-        if most.is_none() && is_back {
+        if max.is_none() && is_back {
             return Err(Error::Request("a subscription can only read forwards".to_owned()));
         }
         // A single stream is addressed by revision, and `$all` by position.
@@ -172,10 +172,10 @@ impl ReadOptions {
         // The stream's last revision is sent as an extra message, so only send it to clients that declare
         // support for it.
         let compatibility = options.control_option.map_or(0, |option| option.compatibility);
-        let wants_last = compatibility > 0 && most.is_some() && source != Source::All;
+        let wants_last = compatibility > 0 && max.is_some() && source != Source::All;
         let request = Request {
             is_back,
-            most,
+            max,
             filter,
             resolves_links: options.resolve_links,
             ..Request::new(source, begin)
@@ -211,7 +211,7 @@ fn decode_filter(given: read_req::FilterOptions) -> Result<(Option<Filter>, u64)
     let text = convert::filter_text(given.filter.ok_or_else(missing)?);
     let filter = text.compile().map_err(|why| Error::Request(why.to_string()))?;
     let window = match given.window {
-        Some(filter_options::Window::Max(most)) => u64::from(most.max(1)),
+        Some(filter_options::Window::Max(max)) => u64::from(max.max(1)),
         Some(filter_options::Window::Count(_)) | None => DEFAULT_CHECKPOINT_INTERVAL,
     };
     Ok((Some(filter), window * u64::from(given.checkpoint_interval_multiplier.max(1))))
@@ -309,7 +309,7 @@ impl Reader {
         }
         // If the store was restored with a gap in positions, the subscriber may be resuming from a lost
         // event. Keep its starting point, to validate it below.
-        let checkpoint = match (request.begin, request.most) {
+        let checkpoint = match (request.begin, request.max) {
             (Begin::At(checkpoint), None) if view.has_gaps() => Some(checkpoint),
             _ => None,
         };

@@ -236,7 +236,7 @@ fn start_projections(
         projections: projections::start(node, files.clone(), options, plan.max_projection_state)?,
         files,
         listings: projections::Listings::new(plan.max_projection_state),
-        registry: Registry::new(codes).with_most_memory(plan.max_projection_state),
+        registry: Registry::new(codes).with_max_memory(plan.max_projection_state),
         reader,
     })
 }

@@ -78,15 +78,15 @@ impl Streams for Service {
         let stream = convert::stream_name(options.stream_identifier.as_ref())?;
         let mut events = Vec::new();
         let mut size = 0;
-        let most = self.writer.most;
+        let max = self.writer.max;
         let mut share = self.writer.incomplete.share();
-        while let Some(message) = share.wait(messages.message()).await?.map_err(|why| received(why, most))? {
+        while let Some(message) = share.wait(messages.message()).await?.map_err(|why| received(why, max))? {
             let Some(append_req::Content::ProposedMessage(sent)) = message.content else {
                 return Err(missing_part("event"));
             };
             size += weight(&sent);
-            if size > 2 * most {
-                return Err(Error::from(Invalid::Size { size, most }).into());
+            if size > 2 * max {
+                return Err(Error::from(Invalid::Size { size, max }).into());
             }
             share.set(size);
             events.push(convert::new_event(sent)?);

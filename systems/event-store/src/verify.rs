@@ -44,6 +44,6 @@ pub(crate) fn check_directory(
     let files = StateFiles::new(directory);
     // Limit a projection's state to a third of the memory. No server is running in this process, but the
     // check holds two copies of a state at a time.
-    let registry = Registry::new(codes.clone()).with_most_memory(node::memory() / 3);
+    let registry = Registry::new(codes.clone()).with_max_memory(node::memory() / 3);
     projections::verify::check(store.view(), shelf.archive(), &files, (registry, &BTreeMap::new()), progress)
 }

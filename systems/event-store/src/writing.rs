@@ -43,7 +43,7 @@ const QUICK_SYNC: Duration = Duration::from_millis(1);
 pub(crate) struct Writer {
     handle: Handle<AuthStore>,
     /// The largest append, in bytes.
-    pub(crate) most: usize,
+    pub(crate) max: usize,
     files: FileSize,
     room: Arc<Semaphore>,
     /// Tracks the appends that have not reserved memory yet.
@@ -80,7 +80,7 @@ pub(crate) type Place = (Option<u64>, u64);
 impl Writer {
     pub(crate) fn new(
         handle: Handle<AuthStore>,
-        (most, files): (usize, FileSize),
+        (max, files): (usize, FileSize),
         shelf: Shelf,
         figures: Figures,
         bugs: Bugs,
@@ -92,7 +92,7 @@ impl Writer {
         let deletion_features = Arc::new(DeletionFeatures::new(handle.clone()));
         Writer {
             handle,
-            most,
+            max,
             files,
             room,
             incomplete,
@@ -191,12 +191,12 @@ impl Writer {
         if expected == Expected::Exists {
             return Box::pin(self.append_to_existing(caller, write)).await;
         }
-        self.append_within(caller, self.most, write, Vec::new()).await
+        self.append_within(caller, self.max, write, Vec::new()).await
     }
 
     async fn append_to_existing(&self, caller: &Caller, write: Write) -> Result<Place, Error> {
         loop {
-            let place = self.append_within(caller, self.most, write.clone(), Vec::new()).await;
+            let place = self.append_within(caller, self.max, write.clone(), Vec::new()).await;
             if !matches!(place, Err(Error::Refused(StoreError::Unexpected { last: None, .. }, _))) {
                 return place;
             }
@@ -205,7 +205,7 @@ impl Writer {
             let Reply::View(view) = answered(self.handle.read(()).await)? else { return place };
             let Some(check) = unchanged_metadata(&view, &write.stream) else { return place };
             let first = Write { expected: Expected::NoStream, ..write.clone() };
-            match self.append_within(caller, self.most, first, vec![check]).await {
+            match self.append_within(caller, self.max, first, vec![check]).await {
                 // Another client has written the stream or its metadata in the meantime, so start over.
                 Err(Error::Refused(StoreError::Unexpected { .. }, _)) => {}
                 Err(Error::Refused(rejection, _)) => return Err(Error::Refused(rejection, write.expected)),
@@ -220,7 +220,7 @@ impl Writer {
         caller: &Caller,
         append: &MultiAppend,
     ) -> Result<Reply, Error> {
-        append.check(self.most)?;
+        append.check(self.max)?;
         let mut metadata = Vec::new();
         for (stream, event) in &append.events {
             self.outputs.check_client(stream)?;
@@ -274,14 +274,14 @@ impl Writer {
     async fn append_within(
         &self,
         caller: &Caller,
-        most: usize,
+        max: usize,
         write: Write,
         checks: Vec<(Bytes, Expected)>,
     ) -> Result<Place, Error> {
         let expected = write.expected;
         let count = write.events.len();
         let append = Append { writes: vec![write], checks };
-        append.check(most)?;
+        append.check(max)?;
         // Keep only the encoded command. The events are slices of the connection's receive buffer, which
         // can't be reused until they are dropped.
         let command = self.encode(&Command::Append(append)).await?;

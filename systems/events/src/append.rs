@@ -12,7 +12,7 @@ use crate::store::TOMBSTONE;
 use crate::view::View;
 
 /// The longest name of a stream or an event type, in bytes.
-pub const LONGEST_NAME: usize = 4096;
+pub const MAX_NAME_LENGTH: usize = 4096;
 
 /// Events for one or more streams. Either all of them are appended, or none.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -38,7 +38,7 @@ pub struct Write {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Invalid {
     /// A name is empty, too long, or not UTF-8.
-    #[error("the name of a {0} must be 1 to {LONGEST_NAME} bytes of UTF-8")]
+    #[error("the name of a {0} must be 1 to {MAX_NAME_LENGTH} bytes of UTF-8")]
     Name(&'static str),
     /// A name is reserved.
     #[error("{} is reserved: clients cannot use it as a stream or an event type", .0.escape_ascii())]
@@ -53,19 +53,19 @@ pub enum Invalid {
     #[error("the metadata {0}")]
     Metadata(String),
     /// The append would take too much space in the log.
-    #[error("the append has {size} bytes, but the limit is {most}")]
+    #[error("the append has {size} bytes, but the limit is {max}")]
     Size {
         /// The size of the append, in bytes.
         size: usize,
         /// The limit, in bytes.
-        most: usize,
+        max: usize,
     },
 }
 
-/// Checks that a stream name or event type is 1 to `LONGEST_NAME` bytes of UTF-8. `what` labels the name in
-/// the error.
+/// Checks that a stream name or event type is 1 to `MAX_NAME_LENGTH` bytes of UTF-8. `what` labels the name
+/// in the error.
 fn check_text(what: &'static str, name: &Bytes) -> Result<(), Invalid> {
-    let is_good = (1..=LONGEST_NAME).contains(&name.len()) && str::from_utf8(name).is_ok();
+    let is_good = (1..=MAX_NAME_LENGTH).contains(&name.len()) && str::from_utf8(name).is_ok();
     if is_good { Ok(()) } else { Err(Invalid::Name(what)) }
 }
 
@@ -93,12 +93,12 @@ pub(crate) fn check_event(stream: &[u8], event: &NewEvent) -> Result<(), Invalid
 }
 
 impl Append {
-    /// Runs all checks that don't depend on the store's state, including the size limit of `most` bytes. An
+    /// Runs all checks that don't depend on the store's state, including the size limit of `max` bytes. An
     /// append must pass before it enters the log.
     ///
     /// # Errors
     /// The append is invalid.
-    pub fn check(&self, most: usize) -> Result<(), Invalid> {
+    pub fn check(&self, max: usize) -> Result<(), Invalid> {
         let mut streams = BTreeSet::new();
         let named =
             self.writes.iter().map(|write| &write.stream).chain(self.checks.iter().map(|(stream, _)| stream));
@@ -115,7 +115,7 @@ impl Append {
                 check_event(&write.stream, event)?;
             }
         }
-        if size > most { Err(Invalid::Size { size, most }) } else { Ok(()) }
+        if size > max { Err(Invalid::Size { size, max }) } else { Ok(()) }
     }
 
     /// Implements [`Bug::ExpectationBeforeLog`](crate::Bug::ExpectationBeforeLog): checks the expectations
@@ -159,6 +159,6 @@ mod tests {
         assert_eq!(check(vec![write("$$a", "$metadata", r#"{"$maxCount":1}"#)]), Ok(()));
         assert!(matches!(check(vec![write("$$a", "$metadata", "{")]), Err(Invalid::Metadata(_))));
         let append = Append { writes: vec![write("a", "x", "")], checks: Vec::new() };
-        assert_eq!(append.check(40), Err(Invalid::Size { size: 50, most: 40 }));
+        assert_eq!(append.check(40), Err(Invalid::Size { size: 50, max: 40 }));
     }
 }

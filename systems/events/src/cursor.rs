@@ -93,7 +93,7 @@ pub struct Request {
     /// True to read backwards.
     pub is_back: bool,
     /// How many events to read. None to [follow](Cursor::follow) new events.
-    pub most: Option<u64>,
+    pub max: Option<u64>,
     /// A filter for reads of all events.
     pub filter: Option<Filter>,
     /// Whether the targets of links are read, too.
@@ -111,7 +111,7 @@ impl Request {
             source,
             begin,
             is_back: false,
-            most: None,
+            max: None,
             filter: None,
             resolves_links: false,
             caller: Caller::System,
@@ -156,13 +156,13 @@ impl Cursor {
         archive: &Archive<impl Files>,
         request: Request,
     ) -> Result<Result<Cursor, Absent>, Damaged> {
-        let Request { source, begin, is_back, most, filter, resolves_links, caller } = request;
+        let Request { source, begin, is_back, max, filter, resolves_links, caller } = request;
         let resolver = Resolver::of(view, &source, resolves_links);
-        let cursor = match (most, &resolver.computed) {
-            (Some(most), None) => Cursor::read(view, source, begin, is_back, most, filter),
-            (Some(most), Some(_)) => {
+        let cursor = match (max, &resolver.computed) {
+            (Some(max), None) => Cursor::read(view, source, begin, is_back, max, filter),
+            (Some(max), Some(_)) => {
                 let last = last_place(view, archive, &source)?.ok_or(Absent::Missing);
-                last.map(|last| Cursor::within((0, last), view, source, (begin, is_back), most, None))
+                last.map(|last| Cursor::within((0, last), view, source, (begin, is_back), max, None))
             }
             (None, Some(_)) if begin == Begin::End => {
                 let begin = last_place(view, archive, &source)?.map_or(Begin::Start, Begin::At);
@@ -177,7 +177,7 @@ impl Cursor {
         Cursor { resolver, ..self }
     }
 
-    /// Creates a cursor that reads up to `most` of the events that exist now.
+    /// Creates a cursor that reads up to `max` of the events that exist now.
     ///
     /// # Errors
     /// The stream does not exist, or was deleted.
@@ -186,7 +186,7 @@ impl Cursor {
         source: Source,
         begin: Begin,
         is_back: bool,
-        most: u64,
+        max: u64,
         filter: Option<Filter>,
     ) -> Result<Cursor, Absent> {
         let bounds = match &source {
@@ -197,7 +197,7 @@ impl Cursor {
                 State::Present(last) => visible_range(view, name, Some(last)).ok_or(Absent::Missing)?,
             },
         };
-        Ok(Cursor::within(bounds, view, source, (begin, is_back), most, filter))
+        Ok(Cursor::within(bounds, view, source, (begin, is_back), max, filter))
     }
 
     /// Creates a cursor for a source whose positions or revisions range from `first` to `last`.
@@ -206,10 +206,10 @@ impl Cursor {
         view: &View,
         source: Source,
         (begin, is_back): (Begin, bool),
-        most: u64,
+        max: u64,
         filter: Option<Filter>,
     ) -> Cursor {
-        let mut left = most;
+        let mut left = max;
         let (next, end) = match (begin, is_back) {
             (Begin::Start, false) => (first, last),
             (Begin::At(at), false) => (at.max(first), last),
@@ -471,12 +471,12 @@ impl Cursor {
             return archive.selected(view, selection, directed(before, end - 1), wanted);
         }
         // With a filter, more events may have to be examined than are returned.
-        let most = if self.filter.is_some() { LOOKUP_BATCH } else { wanted };
-        let count = usize::try_from(most).unwrap_or(usize::MAX);
+        let max = if self.filter.is_some() { LOOKUP_BATCH } else { wanted };
+        let count = usize::try_from(max).unwrap_or(usize::MAX);
         match &self.source {
             Source::All if self.is_back => Ok(view.used_positions(first..=last).rev().take(count).collect()),
             Source::All => Ok(view.used_positions(first..=last).take(count).collect()),
-            Source::Stream(name) => view.places(archive, name, directed(first, last), most),
+            Source::Stream(name) => view.places(archive, name, directed(first, last), max),
         }
     }
 }

@@ -113,14 +113,14 @@ impl Rules {
 
     /// The first visible revision of a stream whose last revision is `last`. Age is not considered.
     pub(crate) fn first(&self, last: u64) -> u64 {
-        let kept = self.max_count.map_or(0, |most| (last + 1).saturating_sub(most));
+        let kept = self.max_count.map_or(0, |max| (last + 1).saturating_sub(max));
         self.truncate_before.max(kept)
     }
 
     /// Whether an event with this timestamp is too old to be visible.
     pub(crate) fn is_old(&self, stamp: Wall, now: Wall) -> bool {
         let age = Wall(now.0.saturating_sub(stamp.0)).0 / 1_000_000_000;
-        self.max_age.is_some_and(|most| age >= most)
+        self.max_age.is_some_and(|max| age >= max)
     }
 }
 

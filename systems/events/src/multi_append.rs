@@ -95,12 +95,12 @@ impl MultiAppend {
         events.chain(conditions).sum()
     }
 
-    /// Runs all checks that don't depend on the store's state, including the size limit of `most` bytes. An
+    /// Runs all checks that don't depend on the store's state, including the size limit of `max` bytes. An
     /// append must pass before it enters the log.
     ///
     /// # Errors
     /// The append is invalid.
-    pub fn check(&self, most: usize) -> Result<(), Invalid> {
+    pub fn check(&self, max: usize) -> Result<(), Invalid> {
         let mut checked = BTreeSet::new();
         for (stream, _) in &self.conditions {
             check_name(stream)?;
@@ -113,7 +113,7 @@ impl MultiAppend {
             check_event(stream, event)?;
         }
         let size = self.size();
-        if size > most { Err(Invalid::Size { size, most }) } else { Ok(()) }
+        if size > max { Err(Invalid::Size { size, max }) } else { Ok(()) }
     }
 
     /// Splits the append into Raft log entries. Normally there is a single entry, which makes the append

@@ -321,12 +321,12 @@ impl View {
         let (revision, positions) = self.run(archive, stream, from)?;
         let place = |revision: u64| usize::try_from(revision).unwrap_or(usize::MAX);
         let at = place(from - revision);
-        let most = place(count);
+        let max = place(count);
         Ok(if is_back {
             let lowest = place(to.saturating_sub(revision));
-            positions[lowest..=at].iter().rev().take(most).copied().collect()
+            positions[lowest..=at].iter().rev().take(max).copied().collect()
         } else {
-            positions[at..].iter().take(most.min(place(to - from) + 1)).copied().collect()
+            positions[at..].iter().take(max.min(place(to - from) + 1)).copied().collect()
         })
     }
 

@@ -150,7 +150,7 @@ pub enum KvError {
     /// A lease with this id exists.
     #[error("etcdserver: lease already exists")]
     LeaseExists,
-    /// The lease's TTL exceeds `LONGEST_LEASE`.
+    /// The lease's TTL exceeds `MAX_LEASE_TTL`.
     #[error("etcdserver: too large lease TTL")]
     LeaseTooLong,
     /// There is an alarm for [`NoSpace`](crate::AlarmCause::NoSpace).

@@ -22,14 +22,14 @@ impl Timers {
     pub(crate) fn arm(&mut self, timer: Timer, wait: Wait, now: Mono) {
         let wait = match wait {
             Wait::Exactly(wait) => wait,
-            Wait::Between(least, most) if least < most => self.sample(least, most),
-            Wait::Between(least, _) => least,
+            Wait::Between(min, max) if min < max => self.sample(min, max),
+            Wait::Between(min, _) => min,
         };
         self.deadlines.insert(timer, now.after(wait));
     }
 
-    fn sample(&mut self, least: Duration, most: Duration) -> Duration {
-        self.random.random_range(least..most)
+    fn sample(&mut self, min: Duration, max: Duration) -> Duration {
+        self.random.random_range(min..max)
     }
 
     /// Removes and returns the timers that have expired.
@@ -59,8 +59,8 @@ mod tests {
     const ELECTION: Timer = Timer::Raft(raft::Timer::Election);
     const MS: u64 = 1_000_000;
 
-    fn between(least: u64, most: u64) -> Wait {
-        Wait::Between(Duration::from_millis(least), Duration::from_millis(most))
+    fn between(min: u64, max: u64) -> Wait {
+        Wait::Between(Duration::from_millis(min), Duration::from_millis(max))
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use events::append::LONGEST_NAME;
+use events::append::MAX_NAME_LENGTH;
 use raft::chunks::Map;
 use serde::Serialize;
 
@@ -64,10 +64,10 @@ pub(crate) struct Emitted {
 /// Checks that `kind` is a valid type for an emitted event. It must not be empty, be too long, or start with
 /// `$`.
 pub(crate) fn check_type(kind: &str) -> Result<(), String> {
-    let is_good = !kind.starts_with('$') && (1..=LONGEST_NAME).contains(&kind.len());
+    let is_good = !kind.starts_with('$') && (1..=MAX_NAME_LENGTH).contains(&kind.len());
     let why = || {
         format!(
-            "the type of an emitted event must have 1 to {LONGEST_NAME} bytes, and must not start with `$`"
+            "the type of an emitted event must have 1 to {MAX_NAME_LENGTH} bytes, and must not start with `$`"
         )
     };
     if is_good { Ok(()) } else { Err(why()) }

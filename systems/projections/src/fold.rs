@@ -366,9 +366,9 @@ impl Fold {
     fn give_up_records(&mut self) -> String {
         self.records = Map::default();
         self.memory = 0;
-        let most = self.version.max_memory >> 20;
+        let max = self.version.max_memory >> 20;
         format!(
-            "with it, the state would take more than {most} MiB of memory, the limit of this node. To continue, restart the node with a higher --max-projection-state"
+            "with it, the state would take more than {max} MiB of memory, the limit of this node. To continue, restart the node with a higher --max-projection-state"
         )
     }
 

@@ -33,7 +33,7 @@
 //! A projection can also *emit* events to its own output stream. Each event is emitted exactly once. To write
 //! a projection in Rust, see [`Projection`].
 //!
-//! Use [`Runner::with_most_memory`] to limit how much memory a projection's state uses.
+//! Use [`Runner::with_max_memory`] to limit how much memory a projection's state uses.
 //!
 //! This crate's API is not stable yet.
 #![forbid(unsafe_code)]

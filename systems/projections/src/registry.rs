@@ -174,7 +174,7 @@ impl Registry {
     /// Sets the memory limit for each projection version's state, in bytes. The limit may differ between
     /// nodes.
     #[must_use]
-    pub fn with_most_memory(self, bytes: u64) -> Registry {
+    pub fn with_max_memory(self, bytes: u64) -> Registry {
         Registry { max_memory: bytes, ..self }
     }
 

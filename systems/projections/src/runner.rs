@@ -83,8 +83,8 @@ impl<S: Storage> Runner<S> {
     /// before an event that would exceed it. The limit may differ between nodes, because no shared data
     /// depends on it.
     #[must_use]
-    pub fn with_most_memory(mut self, bytes: u64) -> Runner<S> {
-        self.registry = self.registry.with_most_memory(bytes);
+    pub fn with_max_memory(mut self, bytes: u64) -> Runner<S> {
+        self.registry = self.registry.with_max_memory(bytes);
         self
     }
 
@@ -315,13 +315,13 @@ impl<S: Storage> Runner<S> {
         behind
     }
 
-    /// Returns up to `most` appends for this node to submit now. They store emitted events, or mark a
+    /// Returns up to `max` appends for this node to submit now. They store emitted events, or mark a
     /// replaced version as finished.
-    pub fn appends(&mut self, now: Mono, is_leader: bool, most: usize) -> Vec<Append> {
+    pub fn appends(&mut self, now: Mono, is_leader: bool, max: usize) -> Vec<Append> {
         let mut appends = Vec::new();
         let is_over = |version: &&Version| self.running.get(&version.id()).is_some_and(Running::is_over);
         let over = self.registry.retired().find(is_over);
-        if let Some(version) = over.filter(|_| most > 0 && self.ends.is_due(now, is_leader)) {
+        if let Some(version) = over.filter(|_| max > 0 && self.ends.is_due(now, is_leader)) {
             let named = Named { name: version.definition.name().to_owned(), version: version.number };
             let expected = Expected::Exactly(self.registry.next().saturating_sub(1));
             // Derive the event's ID from the revision `u64::MAX`, which no emitted event uses. The ID is
@@ -337,7 +337,7 @@ impl<S: Storage> Runner<S> {
             // Wait for older versions to finish, so that the emitted events stay in order.
             let waits = self.registry.retired().any(|old| old.definition.name() == id.0 && old.number < id.1);
             let Some(running) = self.running.get_mut(&id).filter(|_| !waits) else { continue };
-            if appends.len() >= most {
+            if appends.len() >= max {
                 break;
             }
             if let Some(append) = running.outbox.next(running.fold.version(), now, is_leader, self.bugs) {

@@ -350,7 +350,7 @@ fn fold_from_a_state_file_ends_like_a_fold_from_the_start() {
 
 /// Registers a projection with a memory limit, and returns its version.
 fn limited(text: &str, max_memory: u64) -> Version {
-    let mut registry = Registry::default().with_most_memory(max_memory);
+    let mut registry = Registry::default().with_max_memory(max_memory);
     let mut created = event(1, "$projections", "$projection-created", "");
     created.sent.data = text.to_owned().into();
     registry.apply(&created);

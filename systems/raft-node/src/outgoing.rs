@@ -213,8 +213,8 @@ impl http_body::Body for Held {
                 other => return Poll::Ready(other),
             }
         }
-        let most = self.rest.len().min(CHUNK_SIZE);
-        let bytes = self.rest.split_to(most);
+        let max = self.rest.len().min(CHUNK_SIZE);
+        let bytes = self.rest.split_to(max);
         let part = self.hold.split(bytes.len());
         Poll::Ready(Some(Ok(Frame::data(Bytes::from_owner(HeldBytes { bytes, _part: part })))))
     }

@@ -226,7 +226,7 @@ fn config(plan: &Plan, place: Place, log: wal::Options) -> node::Config {
     replica.snapshots.entries = plan.snapshot_every;
     replica.snapshots.piece = plan.snapshot_piece;
     replica.tail.usual = plan.tail;
-    replica.tail.most = replica.tail.most.max(plan.tail);
+    replica.tail.max = replica.tail.max.max(plan.tail);
     replica.log = log;
     replica.bugs = plan.bugs;
     let mut config = node::Config::new(replica, plan.data_dir.clone(), told);

@@ -175,7 +175,7 @@ impl Rules {
             restored.hard = HardState { term: last, vote: None };
         }
         if self.0.has(Bug::CompactUnapplied) {
-            config.tail = Tail { usual: 0, most: 0 };
+            config.tail = Tail { usual: 0, max: 0 };
         }
     }
 

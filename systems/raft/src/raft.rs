@@ -57,7 +57,7 @@ pub struct Config {
 
 impl Config {
     /// The default for [`Config::tail_bytes`]: normally 64 MiB, and up to 512 MiB for slow followers.
-    pub const TAIL_BYTES: Tail = Tail { usual: 64 << 20, most: 512 << 20 };
+    pub const TAIL_BYTES: Tail = Tail { usual: 64 << 20, max: 512 << 20 };
 
     /// Returns the default settings for node `id`. Lease reads and all bugs are disabled.
     pub fn new(id: NodeId) -> Config {

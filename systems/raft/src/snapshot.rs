@@ -26,13 +26,13 @@ pub struct Tail {
     /// The amount that is normally retained.
     pub usual: u64,
     /// The maximum retained for a live follower that is lagging or is fetching an older snapshot.
-    pub most: u64,
+    pub max: u64,
 }
 
 impl Default for Tail {
     /// Normally 5,000 entries, and up to 50,000 for slow followers.
     fn default() -> Tail {
-        Tail { usual: 5_000, most: 50_000 }
+        Tail { usual: 5_000, max: 50_000 }
     }
 }
 
@@ -65,7 +65,7 @@ impl Raft {
         let Standing::Leader(leader) = &self.standing else { return usual };
         let there = leader.followers.values().filter(|progress| progress.present());
         let needed = there.map(|progress| progress.fetching().unwrap_or(progress.matched)).min();
-        usual.min(needed.unwrap_or(index)).max(self.tail_start(index, tail.most, bytes.most))
+        usual.min(needed.unwrap_or(index)).max(self.tail_start(index, tail.max, bytes.max))
     }
 
     /// Returns the index just before the longest tail that ends at `index` and fits both limits.

@@ -1,7 +1,7 @@
 //! Checks bounded staleness for registers with client-side caching.
 //!
 //! The ops and their JSON are the same as for a [register](super::register), and written values must be
-//! unique. A read is invalid if its value was definitely overwritten more than [`CachedReads::most`] before
+//! unique. A read is invalid if its value was definitely overwritten more than [`CachedReads::max`] before
 //! the read began. A value is definitely overwritten once another write, invoked after the value's own write
 //! completed, has also completed.
 //!
@@ -28,14 +28,14 @@ use crate::verdict::Verdict;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CachedReads {
     /// How long a value may be read after it was replaced.
-    pub(crate) most: Duration,
+    pub(crate) max: Duration,
 }
 
 impl Default for CachedReads {
     /// Allows 250 ms of staleness: the 100 ms that `cache-server` guarantees, plus a margin for busy
     /// machines.
     fn default() -> CachedReads {
-        CachedReads { most: Duration::from_millis(250) }
+        CachedReads { max: Duration::from_millis(250) }
     }
 }
 
@@ -50,14 +50,14 @@ impl Checker<Op, Ret> for CachedReads {
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
         let clock = Clock::of(history);
-        let most = u64::try_from(self.most.as_nanos()).unwrap_or(u64::MAX);
+        let max = u64::try_from(self.max.as_nanos()).unwrap_or(u64::MAX);
         ordered::check(history, "every value is written once", |spans| {
             let mut keys: HashMap<Option<&Key>, Vec<usize>> = HashMap::new();
             for (number, span) in spans.iter().enumerate() {
                 keys.entry(span.attempt.key.as_ref()).or_default().push(number);
             }
             let mut clashes: Vec<Clash> =
-                keys.values().filter_map(|ops| outdated(spans, ops, &clock, most).err()).collect();
+                keys.values().filter_map(|ops| outdated(spans, ops, &clock, max).err()).collect();
             clashes.sort_by(|one, other| one.ops.cmp(&other.ops));
             clashes.into_iter().next()
         })
@@ -133,8 +133,8 @@ struct Ended {
     latest: (u64, usize),
 }
 
-/// Checks that each read of one key returned a written value that was at most `most` nanoseconds out of date.
-fn outdated(spans: &[Span<'_, Op>], ops: &[usize], clock: &Clock, most: u64) -> Result<(), Clash> {
+/// Checks that each read of one key returned a written value that was at most `max` nanoseconds out of date.
+fn outdated(spans: &[Span<'_, Op>], ops: &[usize], clock: &Clock, max: u64) -> Result<(), Clash> {
     let mut writes: HashMap<u64, usize> = HashMap::new();
     let mut ended: Vec<Ended> = Vec::new();
     for number in ops {
@@ -181,7 +181,7 @@ fn outdated(spans: &[Span<'_, Op>], ops: &[usize], clock: &Clock, most: u64) -> 
             },
         };
         let began = clock.at(span.attempt.invoked.time);
-        let before = ended.partition_point(|write| write.time.saturating_add(most) < began);
+        let before = ended.partition_point(|write| write.time.saturating_add(max) < began);
         let Some(Ended { latest: (from, other), .. }) = before.checked_sub(1).map(|last| &ended[last]) else {
             continue;
         };
@@ -235,8 +235,7 @@ mod tests {
             pairing.push(Line::Client(Observation { index, time: time * MS, process, node, key, kind }));
             index += 1;
         }
-        match (CachedReads { most: Duration::from_millis(100) }).check(&pairing.finish(), &Budget::default())
-        {
+        match (CachedReads { max: Duration::from_millis(100) }).check(&pairing.finish(), &Budget::default()) {
             Verdict::Invalid { witness } => witness.sentence,
             other => other.word().to_owned(),
         }

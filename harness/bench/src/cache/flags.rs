@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use report::exit::{CliError, Exit};
-use report::flags::{LONGEST, in_seconds, seconds};
+use report::flags::{MAX_TIME_LIMIT, in_seconds, seconds};
 use report::render;
 use serde::Serialize;
 
@@ -117,7 +117,7 @@ pub(crate) fn cache(args: CacheArgs) -> Result<Exit, CliError> {
         clients: args.clients,
         pipelines: args.pipeline.unwrap_or(usual),
         keys: args.keys.unwrap_or(100_000),
-        turn: seconds("--turn", args.turn, LONGEST)?,
+        turn: seconds("--turn", args.turn, MAX_TIME_LIMIT)?,
         rounds: args.rounds.into(),
         out,
     };

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use report::exit::{CliError, Exit};
-use report::flags::{LONGEST, in_seconds, seconds};
+use report::flags::{MAX_TIME_LIMIT, in_seconds, seconds};
 use report::render;
 
 use super::{Bench, bench};
@@ -49,7 +49,7 @@ pub(crate) fn events(args: EventsArgs) -> Result<Exit, CliError> {
     let asked = Bench {
         nodes: args.nodes,
         with_redis: args.against.is_some(),
-        turn: seconds("--turn", args.turn, LONGEST)?,
+        turn: seconds("--turn", args.turn, MAX_TIME_LIMIT)?,
         rounds: args.rounds.into(),
         out: args.out.unwrap_or_else(|| directory.path().to_owned()),
     };

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use report::exit::{CliError, Exit};
-use report::flags::{LONGEST, in_seconds, seconds};
+use report::flags::{MAX_TIME_LIMIT, in_seconds, seconds};
 use report::render;
 
 use super::{Bench, Contender, Failover, Kind};
@@ -125,10 +125,10 @@ pub(crate) fn raft(args: RaftArgs) -> Result<Exit, CliError> {
         nodes: args.nodes,
         clients: args.clients,
         kinds: Kind::ALL.to_vec(),
-        turn: seconds("--turn", args.turn, LONGEST)?,
+        turn: seconds("--turn", args.turn, MAX_TIME_LIMIT)?,
         rounds: args.rounds,
         keys: KEYS,
-        patience: TIMEOUT,
+        drain_timeout: TIMEOUT,
         out,
     };
     if args.watches {

@@ -60,7 +60,7 @@ pub struct Bench {
     /// The number of distinct keys that the clients read and write.
     pub keys: u64,
     /// The time to wait for outstanding responses at the end of a turn.
-    pub patience: Duration,
+    pub drain_timeout: Duration,
     /// The directory for the nodes' data.
     pub out: PathBuf,
 }
@@ -213,7 +213,7 @@ impl Subject {
             value: VALUE,
             warm: WARM,
             length: bench.turn,
-            drain: bench.patience,
+            drain: bench.drain_timeout,
         };
         let (done, began, ended) = load.run(move || Usage::of(&pids)).await;
         all_alive(&mut self.cluster, self.plan.source())?;

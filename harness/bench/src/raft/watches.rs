@@ -190,7 +190,7 @@ async fn deliver(
         try_join_all(puts).await
     });
     let mut responses =
-        stream::select_all(streams).take_until(Box::pin(sleep_until(began + length + bench.patience)));
+        stream::select_all(streams).take_until(Box::pin(sleep_until(began + length + bench.drain_timeout)));
     let expected = changes.saturating_mul(scenario.watches / scenario.keys);
     let mut received = 0;
     let mut delays = Latencies::default();

@@ -25,7 +25,7 @@ fn plan(out: &TempDir, systems: Vec<Contender>) -> Bench {
         turn: Duration::from_millis(100),
         rounds: 1,
         keys: 100,
-        patience: Duration::from_mins(2),
+        drain_timeout: Duration::from_mins(2),
         out: out.path().to_owned(),
     }
 }
@@ -39,7 +39,7 @@ async fn measured(defects: &[&str], is_spoiled: impl Fn(&Row) -> bool) -> Table 
     let mut plan = plan(&out, defects.iter().map(|defect| contender(forgetful(), defect)).collect());
     loop {
         if defects.contains(&"silent-reads") {
-            plan.patience = 2 * plan.turn;
+            plan.drain_timeout = 2 * plan.turn;
         }
         let table = bench(&plan, |_| {}).await.unwrap();
         let row = &table.rows[0];

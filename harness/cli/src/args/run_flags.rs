@@ -13,7 +13,7 @@ use std::path::{self, Path, PathBuf};
 use clap::Args;
 use report::crash_model::CrashModelArgs;
 use report::exit::CliError;
-use report::flags::{LONGEST, in_seconds, seconds};
+use report::flags::{MAX_TIME_LIMIT, in_seconds, seconds};
 use serde::{Deserialize, Serialize};
 
 use super::common::Common;
@@ -218,7 +218,7 @@ impl RunFlags {
             ("--recovery-time", self.recovery_time),
             ("--long-fault", self.long_fault),
         ] {
-            value.map(|value| seconds(flag, value, LONGEST)).transpose()?;
+            value.map(|value| seconds(flag, value, MAX_TIME_LIMIT)).transpose()?;
         }
         serde_json::to_value(self).map(drop).map_err(CliError::usage)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use nemesis::{BadFaults, ChainStyle, FaultEntry, FaultList, Faults, Kind, Rhythm, Schedule, UnknownFault};
 use report::exit::CliError;
-use report::flags::{LONGEST, in_seconds, of, seconds};
+use report::flags::{MAX_TIME_LIMIT, in_seconds, of, seconds};
 use runner::systems::{Layout, System};
 use runner::{Capabilities, InjectionOptions};
 
@@ -126,7 +126,8 @@ fn chain_style(case: &Case, args: &RunFlags) -> Result<ChainStyle, CliError> {
     if args.chain.is_none() && (args.long_fault.is_some() || args.steer_elections) {
         return Err(CliError::usage("--long-fault and --steer-elections need --chain"));
     }
-    let duration = |flag, value: Option<f64>| value.map(|value| seconds(flag, value, LONGEST)).transpose();
+    let duration =
+        |flag, value: Option<f64>| value.map(|value| seconds(flag, value, MAX_TIME_LIMIT)).transpose();
     Ok(ChainStyle {
         failover: duration("--failover-time", args.failover_time)?,
         recovery: duration("--recovery-time", args.recovery_time)?,
@@ -137,8 +138,9 @@ fn chain_style(case: &Case, args: &RunFlags) -> Result<ChainStyle, CliError> {
 }
 
 fn rhythm(text: &str) -> Result<Rhythm, CliError> {
-    let parse =
-        |part: &str| in_seconds(part).ok().and_then(|value| seconds("--interval", value, LONGEST).ok());
+    let parse = |part: &str| {
+        in_seconds(part).ok().and_then(|value| seconds("--interval", value, MAX_TIME_LIMIT).ok())
+    };
     let (on, off) = text.split_once(',').unwrap_or((text, text));
     match parse(on).zip(parse(off)) {
         Some((on, off)) => Ok(Rhythm { on, off, ..Rhythm::default() }),
@@ -158,7 +160,7 @@ pub(super) fn time_limit(
 ) -> Result<Duration, CliError> {
     let common = &args.common;
     let schedule = faults.schedule();
-    let mut limit = common.time_limit_for(schedule.and_then(Schedule::last), LONGEST)?;
+    let mut limit = common.time_limit_for(schedule.and_then(Schedule::last), MAX_TIME_LIMIT)?;
     if common.is_limited() {
         return Ok(limit);
     }
@@ -167,7 +169,7 @@ pub(super) fn time_limit(
     // extra time.
     let has_end = schedule.is_some_and(|schedule| schedule.until.is_some());
     if faults.moments().next().is_some() && !has_end {
-        limit = limit.max(common.time_limit(None, LONGEST)?);
+        limit = limit.max(common.time_limit(None, MAX_TIME_LIMIT)?);
     }
     if faults.sweeps_requests() {
         limit = limit.max(REQUESTS_TIME_LIMIT);
@@ -175,12 +177,12 @@ pub(super) fn time_limit(
     if faults.follow_system() && !has_end {
         let failover = layout.failover_timeout().unwrap_or_default();
         let for_chain = faults.style().time_for(faults.chain().unwrap_or_default());
-        limit = limit.max(LONGEST.min(for_chain.max(2 * failover)));
+        limit = limit.max(MAX_TIME_LIMIT.min(for_chain.max(2 * failover)));
     }
 
     // Leave time for every fault to reach every target. A rolling upgrade needs one round per node.
     let upgrades = if args.upgrade_to.is_some() { layout.client_node_count().into() } else { 0 };
     let rounds = faults.rounds().max(upgrades);
     let for_all = runner::time_for_faults(system, faults, rhythm).saturating_mul(rounds);
-    Ok(limit.max(for_all.min(LONGEST)))
+    Ok(limit.max(for_all.min(MAX_TIME_LIMIT)))
 }

@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use history::text::count;
 use report::exit::{CliError, Exit};
-use report::flags::{LONGEST, seconds, writable_directory};
+use report::flags::{MAX_TIME_LIMIT, seconds, writable_directory};
 use report::formats::TestCase;
 use report::recheck::{Recheck, Variations};
 use report::signals::is_interrupted;
@@ -41,7 +41,7 @@ pub(crate) fn recheck(args: &RecheckArgs, password: Option<&Password>) -> Result
 }
 
 fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Results, CliError> {
-    let budget = seconds("--for", args.budget, LONGEST)?;
+    let budget = seconds("--for", args.budget, MAX_TIME_LIMIT)?;
     threads::use_threads(args.threads)?;
     let findings = saved_findings::find_all(&args.findings)?;
     if findings.is_empty() {
@@ -65,7 +65,7 @@ fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Result
         // Don't limit real runs to one per core. They mostly wait, and their scheduler adapts to the
         // machine's load.
         let max_threads =
-            if located.saved.engine == SavedEngine::Run { threads::MOST } else { threads::count() };
+            if located.saved.engine == SavedEngine::Run { threads::MAX_THREADS } else { threads::count() };
         let saved_threads = located.saved.threads;
         located.saved.threads = args.threads.unwrap_or(saved_threads.min(max_threads));
         let result = recheck_one(args, &located, password, budget);

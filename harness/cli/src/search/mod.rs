@@ -45,7 +45,7 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use report::exit::{CliError, Exit};
-use report::flags::{LONGEST, seconds, writable_directory};
+use report::flags::{MAX_TIME_LIMIT, seconds, writable_directory};
 use report::series::{Series, seeds};
 use report::words::{program, quote};
 use report::{Board, Rule, RunDirectory, threads};
@@ -81,8 +81,8 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let output = &destination.output;
     output.reports.check()?;
     writable_directory("--out", &destination.out)?;
-    let budget = seconds("--for", args.budget, LONGEST)?;
-    let reduce_for = seconds("--reduce-for", args.reduce_for, LONGEST)?;
+    let budget = seconds("--for", args.budget, MAX_TIME_LIMIT)?;
+    let reduce_for = seconds("--reduce-for", args.reduce_for, MAX_TIME_LIMIT)?;
     let mut case = Case::from_args(&args.run)?;
     let launcher = Launcher::new(case.take_password(password));
     let mut mix = Mix::new(case.clone())?;
@@ -183,7 +183,7 @@ fn default_threads(plan: &Plan) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     // A run in virtual time never idles, so it needs a whole core.
     let usual = if plan.place.has_own_clock() { cores } else { cores * RUNS_PER_CORE };
-    usual.min(threads::MOST)
+    usual.min(threads::MAX_THREADS)
 }
 
 fn rule_for(mix: &Mix) -> Rule {

@@ -19,7 +19,7 @@ use engine::Reducer;
 use itertools::Itertools as _;
 use nemesis::{Schedule, Time};
 use report::exit::{CliError, Exit};
-use report::flags::{LONGEST, seconds};
+use report::flags::{MAX_TIME_LIMIT, seconds};
 use report::formats::TestCase;
 use report::recheck::SavedFinding;
 use report::signals::is_interrupted;
@@ -67,7 +67,7 @@ pub(super) struct Original<'a> {
 pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Exit, CliError> {
     let output = &args.output;
     output.reports.check()?;
-    let budget = seconds("--for", args.budget, LONGEST)?;
+    let budget = seconds("--for", args.budget, MAX_TIME_LIMIT)?;
     if RunDirectory::results_metadata(&args.directory).is_none() {
         let path = args.directory.display();
         return Err(CliError::usage(format_args!(

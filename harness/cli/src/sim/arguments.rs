@@ -235,7 +235,7 @@ fn check_op_count(plan: &Plan) -> Result<(), CliError> {
     let rate = plan.rate;
     let seconds = plan.time_limit.as_secs_f64();
     #[expect(clippy::cast_precision_loss, reason = "the limit is far below 2^53")]
-    let max = sim::MOST_OPS as f64;
+    let max = sim::MAX_OPS as f64;
     if rate * seconds <= max {
         return Ok(());
     }

@@ -24,8 +24,8 @@ fn remarks(settings: &SimSettings) -> Vec<String> {
         };
         remarks.push(format!("{what} about every {every}"));
     }
-    if let Some((entries, usual, most, piece)) = settings.snapshots {
-        let kept = if most > usual { format!("{usual} to {most}") } else { usual.to_string() };
+    if let Some((entries, usual, max, piece)) = settings.snapshots {
+        let kept = if max > usual { format!("{usual} to {max}") } else { usual.to_string() };
         remarks.push(format!(
             "a snapshot after {}, {kept} retained in the log, sent in chunks of {piece} bytes",
             count(entries, "entry").replace("entrys", "entries")
@@ -97,20 +97,18 @@ fn remarks(settings: &SimSettings) -> Vec<String> {
         remarks.push(format!("nodes keep a call open for {:?}", settings.call_timeout));
     }
     if (settings.heartbeat, settings.election) != (plain.heartbeat, plain.election) {
-        let (least, most) = settings.election;
-        remarks.push(format!(
-            "heartbeats every {:?}, elections after {least:?} to {most:?}",
-            settings.heartbeat
-        ));
+        let (min, max) = settings.election;
+        remarks
+            .push(format!("heartbeats every {:?}, elections after {min:?} to {max:?}", settings.heartbeat));
     }
     remarks
 }
 
-fn links(LinkDelay { least, spread, ordered }: LinkDelay) -> String {
+fn links(LinkDelay { min, spread, ordered }: LinkDelay) -> String {
     let takes = if spread == 0 {
-        Span(least).to_string()
+        Span(min).to_string()
     } else {
-        format!("{} to {}, or longer", Span(least), Span(least.saturating_add(spread)))
+        format!("{} to {}, or longer", Span(min), Span(min.saturating_add(spread)))
     };
     format!("messages take {takes}{}", if ordered { "" } else { ", and may be reordered" })
 }
@@ -125,7 +123,7 @@ mod tests {
         let odd = SimSettings {
             operator_interval: Some(Span::millis(700)),
             snapshots: Some((1, 0, 3, 400)),
-            link_delay: LinkDelay { least: 50_000, spread: 1_000_000, ordered: false },
+            link_delay: LinkDelay { min: 50_000, spread: 1_000_000, ordered: false },
             append: 1,
             ..SimSettings::plain()
         };

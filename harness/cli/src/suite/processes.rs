@@ -12,7 +12,7 @@ use std::{fs, thread};
 use nemesis_net::{Launch, Supervisor};
 use raft::Bug;
 use report::exit::CliError;
-use report::flags::LONGEST;
+use report::flags::MAX_TIME_LIMIT;
 use report::signals::is_interrupted;
 use report::{Board, Example, Kind, Totals};
 use serde::Deserialize;
@@ -73,7 +73,7 @@ pub(super) fn run(bugs: &[Bug], budget: Option<Duration>, args: &SuiteArgs) -> R
 
     let runs = u64::from(args.control.unwrap_or(ROUNDS)) * RUNS_PER_ROUND;
     if runs > 0 && !is_interrupted() {
-        let (control, totals) = run_search(LONGEST, &format!("--seeds=0..{runs}"), args)?;
+        let (control, totals) = run_search(MAX_TIME_LIMIT, &format!("--seeds=0..{runs}"), args)?;
         results.control = control;
         results.doubts = control_doubts(&totals);
     }

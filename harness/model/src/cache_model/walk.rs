@@ -75,7 +75,7 @@ pub fn walk(bugs: Bugs, seed: u64, limits: Limits<'_>) -> Walks {
         while found.is_none()
             && !limits.stop.load(Ordering::Relaxed)
             && limits.time.is_none_or(|time| started.elapsed() < time)
-            && limits.states.is_none_or(|most| steps * threads < most)
+            && limits.states.is_none_or(|max| steps * threads < max)
         {
             let (length, finding) = one(bugs, seed, number);
             paths += 1;
@@ -162,8 +162,8 @@ impl Random {
         usize::try_from(number).unwrap_or(0) % limit
     }
 
-    fn up_to(&mut self, most: usize) -> u8 {
-        u8::try_from(self.below(most + 1)).unwrap_or(u8::MAX)
+    fn up_to(&mut self, max: usize) -> u8 {
+        u8::try_from(self.below(max + 1)).unwrap_or(u8::MAX)
     }
 }
 

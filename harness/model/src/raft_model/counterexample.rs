@@ -133,11 +133,11 @@ impl RaftModel {
     fn tick_commands(&self) -> String {
         let Some(clocks) = self.profile.clocks else { return String::new() };
         let rate = |node: &u16| clocks.rate(NodeId(*node));
-        let least = (1..=self.profile.nodes).map(|node| rate(&node)).min().unwrap_or_default();
-        let faster = (1..=self.profile.nodes).filter(|node| rate(node) > least);
-        let mut text = format!("wait {least}");
+        let min = (1..=self.profile.nodes).map(|node| rate(&node)).min().unwrap_or_default();
+        let faster = (1..=self.profile.nodes).filter(|node| rate(node) > min);
+        let mut text = format!("wait {min}");
         for node in faster {
-            let _ = write!(text, "\nhurry {node} {}", rate(&node) - least);
+            let _ = write!(text, "\nhurry {node} {}", rate(&node) - min);
         }
         text
     }

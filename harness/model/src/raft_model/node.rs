@@ -55,7 +55,7 @@ impl ClusterConfig {
         config.election_min = self.election_min();
         config.lease = self.clocks.map(|clocks| Lease { drift: clocks.drift });
         if let Some(usual) = self.tail {
-            config.tail = Tail { usual, most: 2 * usual };
+            config.tail = Tail { usual, max: 2 * usual };
         }
         config.append_bytes = self.append_bytes;
         config.bugs = self.bugs;

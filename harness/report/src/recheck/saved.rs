@@ -139,8 +139,11 @@ impl SavedFinding {
                 rate::MAX_RUNS
             )));
         }
-        if !(1..=threads::MOST).contains(&saved.threads) {
-            return Err(usage_error(&format_args!("`threads` must be between 1 and {}", threads::MOST)));
+        if !(1..=threads::MAX_THREADS).contains(&saved.threads) {
+            return Err(usage_error(&format_args!(
+                "`threads` must be between 1 and {}",
+                threads::MAX_THREADS
+            )));
         }
         Ok(Some(saved))
     }

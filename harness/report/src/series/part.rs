@@ -165,8 +165,8 @@ mod tests {
             let shares: Vec<_> = (1..=count).map(|number| Part { number, count }.seeds(&all)).collect();
             assert_eq!(shares[0].start..shares.last().unwrap().end, all);
             assert!(shares.iter().tuple_windows().all(|(one, next)| one.end == next.start));
-            let (least, most) = shares.iter().map(length).minmax().into_option().unwrap();
-            assert!(most - least <= 1);
+            let (min, max) = shares.iter().map(length).minmax().into_option().unwrap();
+            assert!(max - min <= 1);
         }
     }
 

@@ -11,9 +11,9 @@ pub fn seeds(text: &str) -> Result<Range<u64>, CliError> {
     let usage_error = |why: &dyn Display| CliError::usage(format_args!("--seeds {text}: {why}"));
     let number = |part: &str| {
         part.trim().parse::<u64>().ok().filter(|seed| *seed < u64::MAX).ok_or_else(|| {
-            let most = u64::MAX - 1;
+            let max = u64::MAX - 1;
             usage_error(&format_args!(
-                "`{part}` is not a seed; expected a whole number from 0 to {most}, such as 7, or a range \
+                "`{part}` is not a seed; expected a whole number from 0 to {max}, such as 7, or a range \
                  such as 0..100 (end excluded)"
             ))
         })

@@ -184,11 +184,11 @@ impl Member {
 }
 
 impl Cluster {
-    /// Waits up to `patience` for all running nodes to serve clients, and returns the nodes that aren't
+    /// Waits up to `time_limit` for all running nodes to serve clients, and returns the nodes that aren't
     /// serving. Time spent waiting for a container's scheduled health check doesn't count.
-    pub async fn await_health(&mut self, patience: Duration) -> Vec<NodeId> {
+    pub async fn await_health(&mut self, time_limit: Duration) -> Vec<NodeId> {
         self.place.refresh_health();
-        let mut deadline = Deadline::new(patience, Instant::now());
+        let mut deadline = Deadline::new(time_limit, Instant::now());
         loop {
             let missing = self.probes.missing().await;
             let ended = self.ended();

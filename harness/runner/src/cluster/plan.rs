@@ -18,7 +18,7 @@ use crate::directory::RealRunDirectory;
 use crate::error::Error;
 use crate::settings::layout::Layout;
 use crate::settings::options::{
-    CheckOptions, DiskOptions, InjectionOptions, LoadOptions, MOST_NODES, NetworkOptions, NodeOptions,
+    CheckOptions, DiskOptions, InjectionOptions, LoadOptions, MAX_NODES, NetworkOptions, NodeOptions,
     OutputOptions,
 };
 
@@ -65,10 +65,10 @@ impl Plan {
         settings: BTreeMap<String, String>,
     ) -> Result<Plan, Error> {
         if let Some(count) = nodes
-            && !(1..=MOST_NODES).contains(&count)
+            && !(1..=MAX_NODES).contains(&count)
         {
             return Err(Error::Plan(format!(
-                "{count} nodes: the cluster size must be between 1 and {MOST_NODES}"
+                "{count} nodes: the cluster size must be between 1 and {MAX_NODES}"
             )));
         }
         Ok(Plan {

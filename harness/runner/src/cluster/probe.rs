@@ -75,14 +75,14 @@ impl Probes {
         join_all(all).await.into_iter().flatten().collect()
     }
 
-    /// Returns the status of each given node that responds within `patience`.
+    /// Returns the status of each given node that responds within `time_limit`.
     pub(crate) async fn statuses_within(
         &self,
         nodes: Nodes,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Vec<(NodeId, NodeStatus)> {
         let all = nodes.into_iter().map(async |node| {
-            let status = timeout(patience, self.of(node).status()).await.ok()??;
+            let status = timeout(time_limit, self.of(node).status()).await.ok()??;
             Some((node, status))
         });
         join_all(all).await.into_iter().flatten().collect()

@@ -311,7 +311,7 @@ mod tests {
     use history::{Attempt, History, Kind, Observation, Operation as _};
     use workload::registry::Translations;
     use workload::store::InvalidResponse;
-    use workload::{FIRST_REST, Generator, Next, Now, Registers};
+    use workload::{FIRST_BACKOFF, Generator, Next, Now, Registers};
 
     use super::*;
     use crate::execution::ops::OpsOf;
@@ -470,7 +470,7 @@ mod tests {
             of_one[1].invoked.time - of_one[0].completed.unwrap().time
         };
         let (rejected, _) = asked(Op::Cas { from: 1, to: 2 }, 8).await;
-        assert!(Duration::from_nanos(gap(&rejected)) >= FIRST_REST);
+        assert!(Duration::from_nanos(gap(&rejected)) >= FIRST_BACKOFF);
         // Ops go to the lowest free process, four at a time. Without backoff, process 0 gets its next op
         // immediately.
         let (answered, seen) = asked(Op::Read, 8).await;

@@ -151,7 +151,7 @@ pub(crate) async fn perform<W: workload::store::StoreOps + Commands>(
     let sql = Some(Terms { table, isolation: workload::Isolation::Serializable, stays_open: 0 });
     let translations = Translations::NONE.with_store().with_redis();
     let open = Open::new(workload, translations, key, op);
-    let mut pending = PendingOp::new(Box::new(open), workload::PATIENCE, sql);
+    let mut pending = PendingOp::new(Box::new(open), workload::OP_TIMEOUT, sql);
     client.perform(&mut pending).await?;
     Ok(Open::<W>::downcast(pending.typed).outcome.expect("a client records an outcome or returns an error"))
 }

@@ -21,7 +21,7 @@ use nemesis::{NodeId, Nodes};
 use workload::registry::{Choice, Definition, OtherChecker, Translations, Visitor};
 use workload::sql::Terms;
 use workload::store::InvalidResponse;
-use workload::{ClientSlots, Generator, PATIENCE, Remark, Slots, Turn, Workload};
+use workload::{ClientSlots, Generator, OP_TIMEOUT, Remark, Slots, Turn, Workload};
 
 use crate::cluster::interface::pending_op::{Cause, PendingOp};
 use crate::cluster::plan::Plan;
@@ -215,7 +215,7 @@ impl<'a, W: Workload> OpsOf<'a, W> {
             long: None,
             online: Feeds::default(),
             sql: None,
-            timeout: PATIENCE,
+            timeout: OP_TIMEOUT,
             secrets: None,
             other_checker: None,
         }

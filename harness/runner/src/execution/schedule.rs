@@ -215,9 +215,9 @@ fn drawn(plan: &Plan, faults: &Faults, nodes: usize, limit: Time) -> Schedule {
 /// leader before the old leader sees its lease expire.
 fn leader_behind(nodes: usize) -> Vec<Aim> {
     let drift = |who, percent| Aim::NodeFault { who, node_fault: NodeFault::Clock(Skew::Drift { percent }) };
-    let slow = drift(Who::Leader, -Skew::MOST_DRIFT);
+    let slow = drift(Who::Leader, -Skew::MAX_DRIFT);
     // A node can have only one clock fault at a time, so this majority excludes the leader.
-    if nodes > 1 { vec![slow, drift(Who::Majority, Skew::MOST_DRIFT)] } else { vec![slow] }
+    if nodes > 1 { vec![slow, drift(Who::Majority, Skew::MAX_DRIFT)] } else { vec![slow] }
 }
 
 /// Restricts each fault that would terminate several nodes to a single node.
@@ -248,13 +248,13 @@ fn allowed_drift(plan: &Plan) -> Option<i8> {
     leases.min().map(|thousandths| i8::try_from(thousandths / 10).unwrap_or(i8::MAX))
 }
 
-/// Limits clock drift to `most` percent. If no drift is allowed, replaces it with a clock jump.
-fn within_leases(mut schedule: Schedule, most: Option<i8>) -> Schedule {
-    let Some(most) = most else { return schedule };
+/// Limits clock drift to `max` percent. If no drift is allowed, replaces it with a clock jump.
+fn within_leases(mut schedule: Schedule, max: Option<i8>) -> Schedule {
+    let Some(max) = max else { return schedule };
     for aim in schedule.aims_mut() {
         if let Aim::NodeFault { node_fault: NodeFault::Clock(skew @ Skew::Drift { .. }), .. } = aim {
             *skew = match *skew {
-                Skew::Drift { percent } if most > 0 => Skew::Drift { percent: percent.clamp(-most, most) },
+                Skew::Drift { percent } if max > 0 => Skew::Drift { percent: percent.clamp(-max, max) },
                 _ => Skew::Jump { by: Shift::millis(10_000) },
             };
         }
@@ -351,14 +351,14 @@ mod tests {
         let random = Schedule { random: Some(random), ..Schedule::default() };
         for faults in [Faults::from(kinds), random.into()] {
             let plan = Plan { faults, ..raft_plan() };
-            let most = |leases: &[(&str, &str)]| {
+            let max = |leases: &[(&str, &str)]| {
                 let all = (0..8).flat_map(|seed| drifts(Plan { seed, ..plan.clone() }, leases));
                 all.map(i8::abs).max()
             };
-            assert!(most(&[]) > Some(30));
-            assert_eq!(most(&[("read-lease", "300")]), Some(30));
-            assert_eq!(most(&[("read-lease", "300"), ("n2:read-lease", "50")]), Some(5));
-            assert_eq!(most(&[("read-lease", "9")]), None);
+            assert!(max(&[]) > Some(30));
+            assert_eq!(max(&[("read-lease", "300")]), Some(30));
+            assert_eq!(max(&[("read-lease", "300"), ("n2:read-lease", "50")]), Some(5));
+            assert_eq!(max(&[("read-lease", "9")]), None);
         }
     }
 

@@ -13,13 +13,11 @@ use nemesis_net::Cores;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use strum::IntoStaticStr;
-pub use system_file::NetworkKind;
+pub use system_file::{MAX_NODES, NetworkKind};
 use workload::Isolation;
 
-/// The maximum number of nodes. The limit is low because n nodes need n·(n-1) proxies.
-pub const MOST_NODES: u16 = system_file::MAX_NODES;
 /// The maximum number of concurrent clients.
-pub const MOST_CLIENTS: usize = 10_000;
+pub const MAX_CLIENTS: usize = 10_000;
 
 /// The programs that the nodes run, and their configuration.
 #[derive(Clone, Debug, Default)]

@@ -9,7 +9,7 @@ use workload::registry;
 use crate::cluster::plan::Plan;
 use crate::cluster::{disks, upgrade};
 use crate::error::Error;
-use crate::settings::options::{MOST_CLIENTS, Reads};
+use crate::settings::options::{MAX_CLIENTS, Reads};
 use crate::systems::network_choice;
 
 /// The maximum number of random faults in a run. More would exhaust memory, and most likely come from a typo.
@@ -43,8 +43,8 @@ impl Plan {
     /// Rejects too many clients or faults.
     fn check_limits(&self) -> Result<(), String> {
         let clients = self.concurrency();
-        if clients == 0 || clients > MOST_CLIENTS {
-            return Err(format!("{clients} clients: the concurrency must be between 1 and {MOST_CLIENTS}"));
+        if clients == 0 || clients > MAX_CLIENTS {
+            return Err(format!("{clients} clients: the concurrency must be between 1 and {MAX_CLIENTS}"));
         }
         let limit = self.load.time_limit;
         let turn = self.injection.rhythm.on.saturating_add(self.injection.rhythm.off);

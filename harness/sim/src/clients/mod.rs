@@ -23,7 +23,7 @@ use nemesis::{NodeId, Nodes};
 use replica::{Call, CallId};
 use serde::Serialize;
 use workload::store::{InvalidResponse, unanswered};
-use workload::{PATIENCE, Turn};
+use workload::{OP_TIMEOUT, Turn};
 
 use crate::clients::ops::{Ops, Then};
 use crate::clients::request::{REPLY_TIMEOUT, RETRY_PAUSE, Request, Response, Session};
@@ -149,7 +149,7 @@ impl<M: Machine> Clients<M> {
         });
         self.invoked += 1;
         let number = self.invoked;
-        cluster.wake_at(cluster.now + nanoseconds(PATIENCE), Alarm::Timeout(number));
+        cluster.wake_at(cluster.now + nanoseconds(OP_TIMEOUT), Alarm::Timeout(number));
         let request = self.with_request_id(process, call);
         let (call, at) = (CallId(0), (raft::NodeId(0), 0));
         self.attempt(cluster, Open { process, number, request, call, node, at });

@@ -224,7 +224,7 @@ impl<M: Machine> SimCluster<M> {
             RandomStream::ProcessExits.rng(seed),
         );
         for (from, to) in (0..nodes.len()).flat_map(|from| (0..nodes.len()).map(move |to| (from, to))) {
-            let slowness = uneven.slowness(link_delay.least + link_delay.spread, SLOWEST_LINK);
+            let slowness = uneven.slowness(link_delay.min + link_delay.spread, SLOWEST_LINK);
             network.slow(Link::new(slot_at(from), slot_at(to)), slowness);
             second.network.slow(Link::new(slot_at(from), slot_at(to)), slowness);
         }
@@ -704,9 +704,9 @@ struct Uneven {
 
 impl Uneven {
     /// Samples a slowdown factor for a component that normally takes `usual` nanoseconds. One component in
-    /// four is five times slower, unless `usual` already exceeds `most`.
-    fn slowness(&mut self, usual: u64, most: u64) -> Slowness {
-        Slowness(if self.enabled && usual <= most && self.rng.random_ratio(1, 4) { 5 } else { 1 })
+    /// four is five times slower, unless `usual` already exceeds `max`.
+    fn slowness(&mut self, usual: u64, max: u64) -> Slowness {
+        Slowness(if self.enabled && usual <= max && self.rng.random_ratio(1, 4) { 5 } else { 1 })
     }
 }
 

@@ -36,9 +36,9 @@ const HELD: usize = 4096;
 #[serde(deny_unknown_fields)]
 pub struct LinkDelay {
     /// The shortest delay, in nanoseconds.
-    #[serde(with = "crate::durations::nanoseconds")]
-    pub least: u64,
-    /// The maximum random delay added to `least`, in nanoseconds. For one message in 64, the added delay is
+    #[serde(rename = "least", with = "crate::durations::nanoseconds")]
+    pub min: u64,
+    /// The maximum random delay added to `min`, in nanoseconds. For one message in 64, the added delay is
     /// multiplied by eight.
     #[serde(with = "crate::durations::nanoseconds")]
     pub spread: u64,
@@ -341,9 +341,9 @@ impl<L: Parcel> Network<L> {
     }
 
     /// Caps the delay of every link, so that the cluster can be expected to make progress.
-    pub(crate) fn calm(&mut self, most: LinkDelay) {
-        self.delay.least = self.delay.least.min(most.least);
-        self.delay.spread = self.delay.spread.min(most.spread);
+    pub(crate) fn calm(&mut self, max: LinkDelay) {
+        self.delay.min = self.delay.min.min(max.min);
+        self.delay.spread = self.delay.spread.min(max.spread);
         self.wires.iter_mut().for_each(|wire| wire.slowness = Slowness::default());
     }
 
@@ -354,10 +354,10 @@ impl<L: Parcel> Network<L> {
 
     /// Samples the fault-free delay of the link at `index`.
     fn normal_delay(&mut self, index: usize) -> u64 {
-        let LinkDelay { least, spread, .. } = self.delay;
+        let LinkDelay { min, spread, .. } = self.delay;
         let drawn = self.rng.random::<u64>();
         let more = if spread == 0 { 0 } else { (drawn >> 8) % spread };
-        let takes = least + if drawn.trailing_zeros() >= 6 { more * 8 } else { more };
+        let takes = min + if drawn.trailing_zeros() >= 6 { more * 8 } else { more };
         takes * self.wires[index].slowness.0
     }
 
@@ -469,8 +469,8 @@ impl<L> Wire<L> {
     }
 }
 
-fn up_to(most: u64, rng: &mut ChaCha8Rng) -> u64 {
-    if most == 0 { 0 } else { rng.random_range(0..most) }
+fn up_to(max: u64, rng: &mut ChaCha8Rng) -> u64 {
+    if max == 0 { 0 } else { rng.random_range(0..max) }
 }
 
 #[cfg(test)]
@@ -487,12 +487,7 @@ mod tests {
     }
 
     fn network(seed: u64) -> Network<Envelope> {
-        Network::new(
-            3,
-            LinkDelay { least: 1_000, spread: 1_000_000, ordered: true },
-            rng(seed),
-            rng(seed + 1),
-        )
+        Network::new(3, LinkDelay { min: 1_000, spread: 1_000_000, ordered: true }, rng(seed), rng(seed + 1))
     }
 
     /// Creates a dummy message. Tests use `term` to tell messages apart.

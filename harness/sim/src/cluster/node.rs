@@ -187,8 +187,8 @@ impl Timers {
     pub(crate) fn arm(&mut self, timer: Timer, wait: Wait, now: Mono) {
         let wait = match wait {
             Wait::Exactly(wait) => wait,
-            Wait::Between(least, most) if least < most => self.rng.random_range(least..most),
-            Wait::Between(least, _) => least,
+            Wait::Between(min, max) if min < max => self.rng.random_range(min..max),
+            Wait::Between(min, _) => min,
         };
         let deadline = now.after(wait);
         match self.deadlines.iter_mut().find(|(known, _)| *known == timer) {

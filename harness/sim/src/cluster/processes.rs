@@ -127,9 +127,9 @@ impl<M: Machine> SimCluster<M> {
 
     /// Schedules a power cut after a random number of disk calls, if the run sets `power_cut_within`.
     fn plan_power_cut(&mut self, index: usize) {
-        if let Some(most) = self.config.settings.power_cut_within {
+        if let Some(max) = self.config.settings.power_cut_within {
             let disk = &self.nodes[index].disk;
-            disk.cut_after(Some(disk.calls() + self.misc_rng.random_range(0..most)));
+            disk.cut_after(Some(disk.calls() + self.misc_rng.random_range(0..max)));
         }
     }
 
@@ -163,11 +163,11 @@ impl<M: Machine> SimCluster<M> {
         config.log.zeros_ahead = settings.zeros_ahead;
         config.heartbeat = settings.heartbeat;
         config.election = settings.election;
-        config.patience = settings.call_timeout;
+        config.call_timeout = settings.call_timeout;
         config.append = (settings.append, Window { messages: settings.window, bytes: 4 << 20 });
-        if let Some((entries, usual, most, piece)) = settings.snapshots {
+        if let Some((entries, usual, max, piece)) = settings.snapshots {
             config.snapshots = replica::Rule { entries, piece, ..config.snapshots };
-            config.tail = raft::Tail { usual, most };
+            config.tail = raft::Tail { usual, max };
         }
         if let Some(limits) = settings.limits {
             config.uncommitted = limits.uncommitted;

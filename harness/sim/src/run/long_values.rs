@@ -20,22 +20,22 @@ const PAUSE: u64 = 400_000_000;
 
 /// A background client that writes values of random length.
 pub(super) struct LongValues {
-    most: usize,
+    max: usize,
     rng: ChaCha8Rng,
     calls: u64,
 }
 
 impl LongValues {
-    /// Creates a writer for values of up to `most` bytes.
-    pub(super) fn new(most: usize, seed: u64) -> LongValues {
-        LongValues { most, rng: RandomStream::LongValues.rng(seed), calls: FIRST_CALL }
+    /// Creates a writer for values of up to `max` bytes.
+    pub(super) fn new(max: usize, seed: u64) -> LongValues {
+        LongValues { max, rng: RandomStream::LongValues.rng(seed), calls: FIRST_CALL }
     }
 
     /// Writes a value through a random node, and schedules the next write.
     pub(super) fn write<M: Machine>(&mut self, cluster: &mut SimCluster<M>) {
         self.calls += 1;
         let at = self.rng.random_range(0..cluster.nodes.len());
-        cluster.call(at, CallId(self.calls), M::other_write(self.rng.random_range(0..=self.most)));
+        cluster.call(at, CallId(self.calls), M::other_write(self.rng.random_range(0..=self.max)));
         cluster.wake_at(cluster.now + self.rng.random_range(0..PAUSE), Alarm::Value);
     }
 }

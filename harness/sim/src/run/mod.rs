@@ -73,7 +73,7 @@ const MAX_MEMBERSHIP_CHANGES: u32 = 50;
 
 /// The maximum number of ops in a run. The history stays in memory until it is checked, and takes about two
 /// kilobytes per op.
-pub const MOST_OPS: u64 = 1_000_000;
+pub const MAX_OPS: u64 = 1_000_000;
 
 /// Everything that determines a run, except its system, its workload and the ops of its clients.
 #[derive(Clone, Debug)]
@@ -314,7 +314,7 @@ impl<'a, M: Machine> Run<'a, M> {
 
         let outcome = match self.compare_states() {
             SimOutcome::Passed if self.reached_op_limit() => SimOutcome::Unknown(format!(
-                "the run ended after {MOST_OPS} ops, the most that are kept: use fewer clients or a lower rate"
+                "the run ended after {MAX_OPS} ops, the most that are kept: use fewer clients or a lower rate"
             )),
             SimOutcome::Passed => self.check_background().map_or(checked, SimOutcome::Broken),
             differing => differing,
@@ -372,7 +372,7 @@ impl<'a, M: Machine> Run<'a, M> {
 
     /// True if the run has reached its op limit.
     fn reached_op_limit(&self) -> bool {
-        self.clients.invoked >= MOST_OPS
+        self.clients.invoked >= MAX_OPS
     }
 
     /// Ends all faults, and waits for open ops. Returns whether the cluster recovered.

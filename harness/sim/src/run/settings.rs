@@ -138,10 +138,10 @@ pub struct SimSettings {
 impl SimSettings {
     /// Generates random settings for a cluster of this size.
     pub(crate) fn draw(nodes: u16, rng: &mut ChaCha8Rng) -> SimSettings {
-        let least = *pick(rng, &[50_000, 200_000, 1_000_000, 5_000_000, 20_000_000]);
+        let min = *pick(rng, &[50_000, 200_000, 1_000_000, 5_000_000, 20_000_000]);
         let spread = *pick(rng, &[0, 100_000, 1_000_000, 10_000_000, 150_000_000]);
         let drawn = SimSettings {
-            link_delay: LinkDelay { least, spread, ordered: rng.random_bool(0.7) },
+            link_delay: LinkDelay { min, spread, ordered: rng.random_bool(0.7) },
             turn: *pick(rng, &[10_000, 50_000, 500_000]),
             sync: *pick(rng, &[0, 1_000_000, 5_000_000, 20_000_000]),
             segment_size: *pick(rng, &[4 << 10, 16 << 10, 64 << 10]),
@@ -168,7 +168,7 @@ impl SimSettings {
     /// Returns fixed settings for a fast, uniform cluster.
     pub fn plain() -> SimSettings {
         SimSettings {
-            link_delay: LinkDelay { least: 200_000, spread: 0, ordered: true },
+            link_delay: LinkDelay { min: 200_000, spread: 0, ordered: true },
             turn: 10_000,
             sync: 0,
             segment_size: 64 << 10,
@@ -248,19 +248,19 @@ impl SimSettings {
     /// Picks the drift that a node's clock has while no fault is active, in percent. With lease reads, it is
     /// zero or the maximum allowed drift in either direction. Without them, it is zero.
     pub(crate) fn usual_drift(&self, rng: &mut ChaCha8Rng) -> i8 {
-        let most = self.lease.map_or(0, percent);
-        if most == 0 { 0 } else { *pick(rng, &[-most, 0, most]) }
+        let max = self.lease.map_or(0, percent);
+        if max == 0 { 0 } else { *pick(rng, &[-max, 0, max]) }
     }
 
     /// Clamps the schedule's clock drifts to the lease's bound.
     pub(crate) fn within_leases(&self, mut schedule: Schedule) -> Schedule {
         let Some(lease) = self.lease else { return schedule };
-        let most = percent(lease);
+        let max = percent(lease);
         for step in &mut schedule.steps {
             if let Aim::NodeFault { node_fault: NodeFault::Clock(Skew::Drift { percent }), .. } =
                 &mut step.aim
             {
-                *percent = (*percent).clamp(-most, most);
+                *percent = (*percent).clamp(-max, max);
             }
         }
         schedule
@@ -277,8 +277,8 @@ fn percent(thousandths: u32) -> i8 {
 fn frequent_snapshots(rng: &mut ChaCha8Rng) -> (u64, u64, u64, usize) {
     let entries = *pick(rng, &[15, 40, 120]);
     let usual = *pick(rng, &[0, 5, 30]);
-    let most = usual + *pick(rng, &[0, 10, 50]);
-    (entries, usual, most, *pick(rng, &[400, 4 << 10, 64 << 10]))
+    let max = usual + *pick(rng, &[0, 10, 50]);
+    (entries, usual, max, *pick(rng, &[400, 4 << 10, 64 << 10]))
 }
 
 /// Generates limits that a run can reach. For example, a restarted node may evict an old session, and a few

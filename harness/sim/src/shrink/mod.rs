@@ -321,10 +321,10 @@ impl Shrinker<'_> {
     /// Repeatedly halves the snapshot interval, so that a failure that needs a snapshot takes fewer ops.
     fn snapshot_sooner(&mut self) {
         let sooner = |case: &mut Case| {
-            if let Some((after, kept, most, _)) = &mut case.config.settings.snapshots {
+            if let Some((after, kept, max, _)) = &mut case.config.settings.snapshots {
                 *after = (*after / 2).max(1);
                 *kept /= 2;
-                *most = (*most / 2).max(1);
+                *max = (*max / 2).max(1);
             }
         };
         let entries = |case: &Case| case.config.settings.snapshots.map_or(0, |(after, ..)| after);

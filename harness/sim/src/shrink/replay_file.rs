@@ -278,7 +278,7 @@ const MAX_TIME_LIMIT: u64 = 86_400_000_000_000;
 /// Checks settings that may have been edited by hand.
 fn check_settings(settings: &SimSettings) -> Result<(), &'static str> {
     let (millisecond, minute) = (Duration::from_millis(1), Duration::from_mins(1));
-    if [settings.link_delay.least, settings.link_delay.spread, settings.turn, settings.sync]
+    if [settings.link_delay.min, settings.link_delay.spread, settings.turn, settings.sync]
         .into_iter()
         .any(|wait| Duration::from_nanos(wait) > minute)
     {
@@ -295,8 +295,8 @@ fn check_settings(settings: &SimSettings) -> Result<(), &'static str> {
     if !(1 << 10..=1 << 26).contains(&settings.segment_size) {
         return Err("`settings`: `segment_size` is from 1 KiB to 64 MiB");
     }
-    if let Some((entries, usual, most, piece)) = settings.snapshots
-        && (entries == 0 || usual > most || piece == 0)
+    if let Some((entries, usual, max, piece)) = settings.snapshots
+        && (entries == 0 || usual > max || piece == 0)
     {
         return Err(
             "`settings`: `snapshots` needs an interval and a chunk size of at least 1, and the minimum \
@@ -454,7 +454,7 @@ mod tests {
             (changed(|file| file.time_limit = u64::MAX), "a day"),
             (changed(|file| file.bugs = vec!["heisenbug".into()]), "heisenbug"),
             (changed(|file| file.schedule = vec!["nonsense".into()]), "schedule"),
-            (changed(|file| file.settings.link_delay.least = u64::MAX), "a minute"),
+            (changed(|file| file.settings.link_delay.min = u64::MAX), "a minute"),
             (changed(|file| file.settings.heartbeat = Duration::ZERO), "heartbeats"),
             (changed(|file| file.settings.election.1 = Duration::ZERO), "elections"),
             (changed(|file| file.settings.segment_size = 0), "segment"),

@@ -213,15 +213,15 @@ fn find_out_of_bounds(ops: &Ops<'_, Op>) -> Option<Witness> {
     let mut reads: Vec<_> = reads(ops, false).collect();
     reads.sort_by_key(|(read, _)| read.completed);
     let mut adds = adds(ops).filter(|(add, _)| !add.failed()).peekable();
-    let (mut least, mut greatest) = (0, 0);
+    let (mut min, mut greatest) = (0, 0);
     for (read, value) in reads {
         while let Some((_, delta)) = adds.next_if(|(add, _)| may_precede(add, read)) {
-            least += delta.min(0);
+            min += delta.min(0);
             greatest += delta.max(0);
         }
-        if !(least..=greatest).contains(&value) {
+        if !(min..=greatest).contains(&value) {
             let sentence = format!(
-                "{} returned {value}, but the adds so far give only sums from {least} to {greatest}",
+                "{} returned {value}, but the adds so far give only sums from {min} to {greatest}",
                 named(read)
             );
             return Some(witness(sentence, &[read]));

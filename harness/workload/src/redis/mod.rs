@@ -37,7 +37,7 @@ pub use crate::queue::pops::pop_queue;
 use crate::registry::{Entry, Via};
 use crate::store::InvalidResponse;
 
-pub use response::{DEFINITE, LONGEST, REDIRECTIONS, RedisResponse, RespError, is_definite, moved};
+pub use response::{DEFINITE, MAX_RESPONSE_SIZE, REDIRECTIONS, RedisResponse, RespError, is_definite, moved};
 
 /// The command set that a server supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::Reply;
 
 /// The maximum size of a response, in bytes.
-pub const LONGEST: usize = 64 << 20;
+pub const MAX_RESPONSE_SIZE: usize = 64 << 20;
 /// The maximum nesting depth of lists.
 const MAX_DEPTH: usize = 8;
 
@@ -100,7 +100,8 @@ fn parse(bytes: &[u8], depth: usize) -> Result<Option<(RedisResponse, usize)>, R
         b'$' | b'*' if text == "-1" => Reply::Nil,
         b'_' if text.is_empty() => Reply::Nil,
         b'$' => {
-            let length = text.parse().ok().filter(|length| *length <= LONGEST).ok_or_else(|| bad(bytes))?;
+            let length =
+                text.parse().ok().filter(|length| *length <= MAX_RESPONSE_SIZE).ok_or_else(|| bad(bytes))?;
             let Some(ends) = rest.get(length..length + 2) else { return Ok(None) };
             if ends != b"\r\n" {
                 return Err(bad(bytes));

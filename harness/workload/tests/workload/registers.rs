@@ -230,8 +230,8 @@ fn key_is_replaced_after_its_share_of_unanswered_writes() {
     }
     assert!(unanswered.values().filter(|&&count| count >= 8).count() > 10);
     assert_eq!(asked_after, BTreeMap::new(), "no op on a key after eight unanswered writes");
-    let most = u64::from(*unanswered.values().max().unwrap());
-    assert!(most < 8 + PROCESSES, "more than eight only by ops that were already open");
+    let max = u64::from(*unanswered.values().max().unwrap());
+    assert!(max < 8 + PROCESSES, "more than eight only by ops that were already open");
 }
 
 #[test]
@@ -311,8 +311,8 @@ fn final_reads_cover_every_key_once_with_all_processes() {
     let keys: BTreeSet<Key> = run.ops_by_key().into_keys().collect();
     assert_eq!(read.into_keys().collect::<BTreeSet<_>>(), keys);
     assert_eq!(by.len() as u64, PROCESSES);
-    let (least, most) = (by.values().min().unwrap(), by.values().max().unwrap());
-    assert!(most - least <= keys.len() / 4 + 1, "{by:?}");
+    let (min, max) = (by.values().min().unwrap(), by.values().max().unwrap());
+    assert!(max - min <= keys.len() / 4 + 1, "{by:?}");
 }
 
 #[test]

@@ -142,8 +142,8 @@ impl Stage {
             },
             Effect::Bandwidth { rate } => self.slow_down(now, rate),
             Effect::Slicer { average_size, size_variation, delay } => self.slice(now, delay, || {
-                let least = average_size.saturating_sub(size_variation).max(1);
-                rng.random_range(least..=average_size.saturating_add(size_variation).max(least))
+                let min = average_size.saturating_sub(size_variation).max(1);
+                rng.random_range(min..=average_size.saturating_add(size_variation).max(min))
             }),
             Effect::Timeout { timeout } => self.swallow(now, timeout),
             Effect::ResetPeer { timeout } => {
@@ -248,8 +248,8 @@ impl Stage {
         }
     }
 
-    fn limit(&mut self, most: u64) -> Move {
-        let left = most.saturating_sub(self.passed);
+    fn limit(&mut self, max: u64) -> Move {
+        let left = max.saturating_sub(self.passed);
         if left == 0 && (self.passed > 0 || !self.queue.is_empty()) {
             return self.end(self.last, Item::Close);
         }

@@ -175,7 +175,9 @@ fn killed_node_has_a_wait_status_and_its_successor_a_new_pid() {
 
 #[test]
 fn stop_signals_a_server_outside_the_group_and_reports_a_forced_kill() {
-    for (on_signal, patience, is_orderly) in [("exit", DEADLINE, true), ("", Duration::from_secs(1), false)] {
+    for (on_signal, grace_period, is_orderly) in
+        [("exit", DEADLINE, true), ("", Duration::from_secs(1), false)]
+    {
         let directory = tempfile::tempdir().unwrap();
         let server = format!(r#"trap "{on_signal}" TERM; echo $$; while :; do sleep 0.1; done"#);
         let wrapper = shell(directory.path(), &format!("setsid sh -c '{server}' & wait"));
@@ -183,7 +185,7 @@ fn stop_signals_a_server_outside_the_group_and_reports_a_forced_kill() {
         let output = || fs::read_to_string(directory.path().join("stdout")).unwrap();
         assert!(becomes_true(|| output().ends_with('\n')));
 
-        assert_eq!(node.stop(patience).unwrap().stopped(), is_orderly);
+        assert_eq!(node.stop(grace_period).unwrap().stopped(), is_orderly);
         assert!(!runs(output().trim().parse().unwrap()));
     }
 }

@@ -119,8 +119,8 @@ impl Reader<'_> {
         match (jump, drift, strobe, every) {
             (Some(by), None, None, None) => Ok(Skew::Jump { by: self.shift(by)? }),
             (None, Some(percent), None, None) => {
-                let most = i64::from(Skew::MOST_DRIFT);
-                let percent = self.percent("drift", percent, -most..=most)?;
+                let max = i64::from(Skew::MAX_DRIFT);
+                let percent = self.percent("drift", percent, -max..=max)?;
                 match i8::try_from(percent) {
                     Ok(percent) if percent != 0 => Ok(Skew::Drift { percent }),
                     _ => Err(self.error(&place, "a drift of 0 has no effect")),
@@ -162,7 +162,7 @@ impl Reader<'_> {
         if range.contains(&percent) {
             return Ok(percent);
         }
-        let (least, most) = (range.start(), range.end());
-        Err(self.error(&place, format!("{name} must be from {least} to {most} percent, found {percent}")))
+        let (min, max) = (range.start(), range.end());
+        Err(self.error(&place, format!("{name} must be from {min} to {max} percent, found {percent}")))
     }
 }

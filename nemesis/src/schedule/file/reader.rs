@@ -127,10 +127,10 @@ impl Reader<'_> {
         // Count a single-node role as two nodes if there are other roles, because its node can still be cut
         // off from them.
         let there = role.nodes().len().max(self.nodes.len().min(2));
-        let least = shape.least();
-        if there < least {
+        let min = shape.min_nodes();
+        if there < min {
             return Err(
-                self.error(&field.span(), format!("`{shape}` needs {least} nodes, but there are {there}"))
+                self.error(&field.span(), format!("`{shape}` needs {min} nodes, but there are {there}"))
             );
         }
         Ok(shape)

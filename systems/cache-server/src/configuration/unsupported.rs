@@ -171,7 +171,7 @@ pub(super) fn check(name: &str, value: &str, mode: Mode) -> Result<DirectiveOutc
              remove the setting",
         ),
         ("proto-max-bulk-len", _) => require(
-            node::size(value) == Ok(cache::request::LONGEST as u64),
+            node::size(value) == Ok(cache::request::MAX_STRING_SIZE as u64),
             "the maximum size of a value is fixed at 512mb, or 32mb in a cluster; remove the setting",
         ),
         ("replica-priority" | "slave-priority", "0") if mode != Mode::Standalone => {

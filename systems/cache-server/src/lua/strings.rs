@@ -101,13 +101,13 @@ fn next_match(
 /// `string.gsub` with a string as the replacement.
 fn replace(
     lua: &Lua,
-    (text, pattern, template, most): (LuaString, LuaString, LuaString, Option<f64>),
+    (text, pattern, template, max): (LuaString, LuaString, LuaString, Option<f64>),
 ) -> Result<(LuaString, u32)> {
     let (text, pattern, template) = (text.as_bytes(), pattern.as_bytes(), template.as_bytes());
     let mut matcher = Matcher::new(&text, &pattern, true, may_go_on)?;
     let (mut out, mut count) = (Vec::new(), 0);
     let (mut copied, mut from) = (0, 0);
-    while most.is_none_or(|most| f64::from(count + 1) <= most)
+    while max.is_none_or(|max| f64::from(count + 1) <= max)
         && let Some(found) = matcher.search(from)?
     {
         count += 1;

@@ -22,10 +22,10 @@ pub(super) struct Expiry {
 }
 
 impl Node {
-    /// Removes up to `most` expired keys from each shard that this process leads.
-    pub fn expire(&mut self, now: Millis, most: usize) {
+    /// Removes up to `max` expired keys from each shard that this process leads.
+    pub fn expire(&mut self, now: Millis, max: usize) {
         for shard in 0..self.shards.len() {
-            self.expire_shard(shard, now, most);
+            self.expire_shard(shard, now, max);
         }
     }
 

@@ -11,7 +11,7 @@ use crate::command::{Command, options};
 use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::reply::{self, Sink};
-use crate::request::LONGEST_IN_CLUSTER;
+use crate::request::MAX_CLUSTER_STRING_SIZE;
 use crate::slots::{SLOTS, slot};
 use crate::store::commands::databases::ONLY_DATABASE_0;
 use crate::store::{Context, Millis, Store};
@@ -101,7 +101,7 @@ impl Node {
         }
         // Use an empty store to validate the arguments, and to execute commands that need no shard.
         let from = context.out.out.len();
-        Store::default().call_within(LONGEST_IN_CLUSTER, spec, words, context, None);
+        Store::default().call_within(MAX_CLUSTER_STRING_SIZE, spec, words, context, None);
         let Some(combine) = spec.combine.filter(|_| context.out.out[from] != b'-') else { return Ok(None) };
         context.out.out.truncate(from);
         self.call_all(combine, spec, words, context)
@@ -173,7 +173,7 @@ impl Node {
             let mut replica = data.store.clone();
             let end = context.out.out.len();
             replica.skip_random_number();
-            replica.call_within(LONGEST_IN_CLUSTER, spec, words, context, effects.take());
+            replica.call_within(MAX_CLUSTER_STRING_SIZE, spec, words, context, effects.take());
             context.out.out.truncate(end);
         }
         data.store.record_events(self.event_classes);
@@ -181,7 +181,7 @@ impl Node {
         // together, so `Node::evict` enforces it.
         let has_room = context.has_room;
         context.has_room = has_room.or_else(|| Some(!data.store.is_over()));
-        data.store.call_within(LONGEST_IN_CLUSTER, spec, words, context, effects);
+        data.store.call_within(MAX_CLUSTER_STRING_SIZE, spec, words, context, effects);
         context.has_room = has_room;
 
         let effects = &lead.effects[before..];

@@ -119,7 +119,7 @@ fn broadcast_client_gets_all_keys_with_its_prefixes() {
 
 #[test]
 fn full_table_invalidates_keys_that_did_not_change() {
-    let mut tracking = Tracking { most: 100, ..tracking() };
+    let mut tracking = Tracking { max: 100, ..tracking() };
     tracking.set(1, options("")).unwrap();
     for number in 0..1000 {
         tracking.executes(1, &Command::Get(key(&number.to_string())));

@@ -54,7 +54,7 @@ struct ViewRequest {
     reply: oneshot::Sender<View>,
 }
 
-/// Starts the projection thread. `most_memory` limits each projection's state, in bytes.
+/// Starts the projection thread. `max_memory` limits each projection's state, in bytes.
 ///
 /// # Errors
 /// Fails if the thread can't be spawned.
@@ -62,7 +62,7 @@ pub(crate) fn start(
     node: Node,
     files: StateFiles,
     options: Options,
-    most_memory: u64,
+    max_memory: u64,
 ) -> std::io::Result<Projections> {
     let (snapshots, snapshot_requests) = mpsc::channel(SNAPSHOTS);
     let projections = Projections::new(snapshots);
@@ -73,7 +73,7 @@ pub(crate) fn start(
     tokio::spawn(send_views(handle.clone(), news, projections.clone(), wanted));
     tokio::spawn(append(writer, appended));
     let shared = projections.clone();
-    let runner = Runner::new(files, options).with_most_memory(most_memory);
+    let runner = Runner::new(files, options).with_max_memory(max_memory);
     thread::Builder::new().name("projections".to_owned()).spawn(move || {
         run(runner, &shared, (&handle, &shelf), (&wants, &appends), snapshot_requests, |runner| {
             outputs.update(runner.registry());

@@ -26,7 +26,7 @@ const MIN_ENTRY_SIZE: u64 = 1 << 20;
 pub(crate) struct Listings {
     kept: Arc<Mutex<VecDeque<(Fold, Instant)>>>,
     /// The cache's memory limit, in bytes.
-    most: u64,
+    max: u64,
     /// The memory budget for computing historical states, with one permit per MiB.
     room: Arc<Semaphore>,
 }
@@ -37,10 +37,10 @@ fn mebibytes(bytes: u64) -> u32 {
 }
 
 impl Listings {
-    /// Creates an empty cache. `most` is the memory limit for a projection's state, in bytes.
-    pub(crate) fn new(most: u64) -> Listings {
-        let room = Arc::new(Semaphore::new(mebibytes(most) as usize));
-        Listings { kept: Arc::default(), most, room }
+    /// Creates an empty cache. `max` is the memory limit for a projection's state, in bytes.
+    pub(crate) fn new(max: u64) -> Listings {
+        let room = Arc::new(Semaphore::new(mebibytes(max) as usize));
+        Listings { kept: Arc::default(), max, room }
     }
 
     fn all(&self) -> MutexGuard<'_, VecDeque<(Fold, Instant)>> {
@@ -49,7 +49,7 @@ impl Listings {
 
     /// Reserves memory to compute a state, waiting if necessary. If `size` is unknown, reserves the maximum.
     pub(super) async fn room(&self, size: Option<u64>) -> Option<OwnedSemaphorePermit> {
-        let size = size.unwrap_or(self.most).min(self.most);
+        let size = size.unwrap_or(self.max).min(self.max);
         Arc::clone(&self.room).acquire_many_owned(mebibytes(size)).await.ok()
     }
 
@@ -76,7 +76,7 @@ impl Listings {
         let before = all.iter().position(is_it).and_then(|at| all.remove(at));
         let size = |fold: &Fold| fold.memory().max(MIN_ENTRY_SIZE);
         let taken: u64 = all.iter().map(|(other, _)| size(other)).sum();
-        let has_room = taken.saturating_add(size(&fold)) <= self.most;
+        let has_room = taken.saturating_add(size(&fold)) <= self.max;
         let rejected = if has_room {
             all.push_back((fold, until));
             None

@@ -9,14 +9,14 @@ use super::Damaged;
 #[derive(Debug)]
 pub(crate) struct Cache<T> {
     /// The largest total size of all items, in bytes.
-    most: usize,
+    max: usize,
     /// Entries of file number, size and item, with the least recently used first.
     known: Mutex<VecDeque<(u64, usize, Arc<T>)>>,
 }
 
 impl<T> Cache<T> {
-    pub(crate) fn new(most: usize) -> Cache<T> {
-        Cache { most, known: Mutex::default() }
+    pub(crate) fn new(max: usize) -> Cache<T> {
+        Cache { max, known: Mutex::default() }
     }
 
     /// Returns a file's item. On a cache miss, calls `read` to load the item and its size.
@@ -45,7 +45,7 @@ impl<T> Cache<T> {
         take(&mut known);
         known.push_back((number, size, Arc::clone(&item)));
         let mut all: usize = known.iter().map(|(_, size, _)| size).sum();
-        while all > self.most
+        while all > self.max
             && let Some((_, size, _)) = known.pop_front()
         {
             all -= size;

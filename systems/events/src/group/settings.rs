@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::STREAM_PREFIX;
-use crate::append::LONGEST_NAME;
+use crate::append::MAX_NAME_LENGTH;
 use crate::cursor::Source;
 use crate::filter::{BadFilter, Field, Filter};
 
@@ -220,7 +220,7 @@ impl Definition {
         }
         // The longest derived name, `$$$persistentsubscription-SOURCE::NAME-parked`, must still be a valid
         // stream name.
-        let longest = LONGEST_NAME - GroupId::new("", "").parked_stream().len() - "$$".len();
+        let longest = MAX_NAME_LENGTH - GroupId::new("", "").parked_stream().len() - "$$".len();
         if source.len() + name.len() > longest {
             return Err(InvalidGroup::LongNames(longest));
         }

@@ -146,8 +146,8 @@ impl Window {
     /// Adds a consumer that can hold up to `capacity` events. Returns `None` if the group has reached
     /// `max_consumers`.
     pub(super) fn connect(&mut self, capacity: usize) -> Option<ConsumerId> {
-        let most = self.settings.max_consumers as usize;
-        if most > 0 && self.consumers.len() >= most {
+        let max = self.settings.max_consumers as usize;
+        if max > 0 && self.consumers.len() >= max {
             return None;
         }
         self.last_connected += 1;

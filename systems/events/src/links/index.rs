@@ -122,19 +122,19 @@ impl<F: Files> Archive<F> {
 
     /// Returns the positions of a selection's events, from event number `from` towards `to`, in either
     /// direction. All numbers in that range must exist. The result may stop short of `to`: it has between 1
-    /// and `most` positions.
+    /// and `max` positions.
     pub(crate) fn selected(
         &self,
         view: &View,
         selection: &Selection,
         (from, to): (u64, u64),
-        most: u64,
+        max: u64,
     ) -> Result<Vec<u64>, Damaged> {
         let key = selection.key();
         let totals = self.totals(view, &key)?;
         let files_before = totals[1..=view.files.len()].partition_point(|total| *total <= from);
         let mut index = usize::try_from(from - totals[files_before]).unwrap_or(usize::MAX);
-        let wanted = usize::try_from(most.min(from.abs_diff(to) + 1)).unwrap_or(usize::MAX);
+        let wanted = usize::try_from(max.min(from.abs_diff(to) + 1)).unwrap_or(usize::MAX);
 
         // The cumulative counts only cover files, so the loop may have to skip in-memory tails to reach event
         // `from`.

@@ -15,7 +15,7 @@ use raft::Wall;
 
 use self::deletions::deleted_stream;
 pub(crate) use self::selection::Selection;
-use crate::append::LONGEST_NAME;
+use crate::append::MAX_NAME_LENGTH;
 use crate::cursor::Source;
 use crate::event::{Event, EventId, NewEvent};
 use crate::expected::State;
@@ -166,7 +166,7 @@ pub(crate) fn parse(link: &Event) -> Option<(u64, &str)> {
         return None;
     }
     let (revision, stream) = str::from_utf8(&link.sent.data).ok()?.split_once('@')?;
-    if stream.len() > LONGEST_NAME {
+    if stream.len() > MAX_NAME_LENGTH {
         return None;
     }
     Some((revision.parse().ok()?, stream))

@@ -78,7 +78,7 @@ fn deletions_are_linked_as_in_kurrentdb() {
     let index = FilterText::new(Field::Stream, String::new(), vec!["$idx-ce-person".to_owned()]);
     let request = Request {
         filter: Some(index.compile().unwrap()),
-        most: Some(3),
+        max: Some(3),
         ..Request::new(Source::All, Begin::Start)
     };
     let kinds: Vec<_> = node.read(request).iter().map(|item| item.event().sent.kind.clone()).collect();

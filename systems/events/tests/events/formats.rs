@@ -111,8 +111,8 @@ fn limits_come_with_the_commands() {
         Command::Append(Append { writes: vec![write], checks: Vec::new() })
     };
     let mut store = Store::with(Limits::default());
-    for (index, most) in (1..).zip([9, 9, 9, 2, 2, 9, 9]) {
-        let command = append(index).encode(Some(Limits { bytes: 1 << 20, events: most }));
+    for (index, max) in (1..).zip([9, 9, 9, 2, 2, 9, 9]) {
+        let command = append(index).encode(Some(Limits { bytes: 1 << 20, events: max }));
         assert_eq!(Command::decode(command.clone()), Ok(append(index)));
         let entry =
             Entry { id: EntryId::new(index, 1), stamp: Wall(index), request: None, payload: Payload::Noop };

@@ -24,7 +24,7 @@ fn check(node: &Node, all: &[u64], orders: &[u64]) {
         assert_eq!(view.stored_event(&node.archive, at).unwrap().is_some(), all.contains(&at));
 
         let backwards =
-            Request { is_back: true, most: Some(u64::MAX), ..Request::new(Source::All, Begin::At(at)) };
+            Request { is_back: true, max: Some(u64::MAX), ..Request::new(Source::All, Begin::At(at)) };
         let earlier: Vec<u64> = all.iter().rev().copied().filter(|position| *position <= at).collect();
         assert_eq!(positions(node, backwards), earlier);
     }

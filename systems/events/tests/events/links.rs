@@ -24,8 +24,8 @@ fn of_index(name: &str, begin: Begin) -> Request {
     }
 }
 
-fn limited(mut request: Request, is_back: bool, most: u64) -> Request {
-    (request.is_back, request.most) = (is_back, Some(most));
+fn limited(mut request: Request, is_back: bool, max: u64) -> Request {
+    (request.is_back, request.max) = (is_back, Some(max));
     request
 }
 
@@ -45,7 +45,7 @@ fn compare(node: &Node, name: &str, wanted: impl Fn(&Event) -> bool) {
     assert!(node.read(of_stream(name, Begin::End)).is_empty());
 
     let count = links.len() as u64;
-    for (at, most, is_back) in itertools::iproduct!([0, 1, count / 2, count, 999], [1, 3, 999], [false, true])
+    for (at, max, is_back) in itertools::iproduct!([0, 1, count / 2, count, 999], [1, 3, 999], [false, true])
     {
         let expected = |place: fn(&(u64, u64)) -> u64| -> Vec<(u64, u64)> {
             let mut from_there = links.clone();
@@ -53,13 +53,13 @@ fn compare(node: &Node, name: &str, wanted: impl Fn(&Event) -> bool) {
             if is_back {
                 from_there.reverse();
             }
-            from_there.into_iter().take(most).collect()
+            from_there.into_iter().take(max).collect()
         };
-        let found = node.read(limited(of_stream(name, Begin::At(at)), is_back, most as u64));
+        let found = node.read(limited(of_stream(name, Begin::At(at)), is_back, max as u64));
         assert_eq!(targets(found), expected(|link| link.0), "{name} from {at}");
         if name != "$streams" {
             let index = of_index(&name.replace('$', "$idx-"), Begin::At(at));
-            let found = targets(node.read(limited(index, is_back, most as u64)));
+            let found = targets(node.read(limited(index, is_back, max as u64)));
             let positions = |links: Vec<(u64, u64)>| links.into_iter().map(|link| link.1).collect::<Vec<_>>();
             assert_eq!(positions(found), positions(expected(|link| link.1)), "index of {name} from {at}");
         }

@@ -41,9 +41,9 @@ fn read(
     source: Source,
     begin: Begin,
     is_back: bool,
-    most: u64,
+    max: u64,
 ) -> Vec<Event> {
-    let Ok(mut cursor) = Cursor::read(view, source, begin, is_back, most, None) else {
+    let Ok(mut cursor) = Cursor::read(view, source, begin, is_back, max, None) else {
         return Vec::new();
     };
     let (mut events, archive) = (Vec::new(), Archive::new(directory));
@@ -68,12 +68,12 @@ fn compare(view: &View, directory: &MemoryFiles, all: &[Event]) {
         let place = |event: &Event| if source == Source::All { event.position } else { event.revision };
         let end = all.last().map_or(0, place);
         for at in [0, 1, end / 2, end, end + 1, u64::MAX] {
-            for most in [1, 3, u64::MAX] {
-                let kept = usize::try_from(most).unwrap_or(usize::MAX);
+            for max in [1, 3, u64::MAX] {
+                let kept = usize::try_from(max).unwrap_or(usize::MAX);
                 let later = all.iter().filter(|event| place(event) >= at).take(kept);
-                assert!(read(view, directory, source.clone(), Begin::At(at), false, most).iter().eq(later));
+                assert!(read(view, directory, source.clone(), Begin::At(at), false, max).iter().eq(later));
                 let earlier = all.iter().rev().filter(|event| place(event) <= at).take(kept);
-                assert!(read(view, directory, source.clone(), Begin::At(at), true, most).iter().eq(earlier));
+                assert!(read(view, directory, source.clone(), Begin::At(at), true, max).iter().eq(earlier));
             }
         }
         assert_eq!(read(view, directory, source.clone(), Begin::Start, false, u64::MAX), all);
@@ -99,9 +99,9 @@ proptest! {
     #[test]
     fn reads_show_what_was_appended(
         appends in prop::collection::vec((0..3_usize, 0..3_usize, 1..4_u64, 0..40_000_usize, any::<bool>()), 1..25),
-        most in 1..30_u64,
+        max in 1..30_u64,
     ) {
-        let mut store = Store::with(Limits { bytes: 100_000, events: most });
+        let mut store = Store::with(Limits { bytes: 100_000, events: max });
         let (mut directory, mut all) = (MemoryFiles::default(), Vec::<Event>::new());
         for (index, (first, second, count, size, restarts)) in (1_u64..).zip(appends) {
             let write = |stream: usize, begin: u64| Write {

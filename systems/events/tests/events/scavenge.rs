@@ -62,7 +62,7 @@ fn encode(write: &Write) -> Bytes {
 }
 
 pub(crate) fn request(source: Source) -> Request {
-    Request { most: Some(u64::MAX), ..Request::new(source, Begin::Start) }
+    Request { max: Some(u64::MAX), ..Request::new(source, Begin::Start) }
 }
 
 pub(crate) fn stream(name: &str) -> Request {
@@ -133,7 +133,7 @@ fn assert_same_streams(old: &Node, new: &Node) {
         let mut request = stream(&name);
         request.begin = begin;
         request.is_back = is_back;
-        request.most = Some(count);
+        request.max = Some(count);
         request.resolves_links = true;
         // The scavenge redacts the metadata event of a soft delete, so ignore that event's data when
         // comparing.

@@ -27,7 +27,7 @@ use crate::reply::{Answer, KvError};
 use crate::store::Store;
 
 /// The maximum lease TTL in seconds, as in etcd.
-pub(crate) const LONGEST_LEASE: u64 = 9_000_000_000;
+pub(crate) const MAX_LEASE_TTL: u64 = 9_000_000_000;
 
 /// The sequence number of a grant or a renewal. All leases in a store share one counter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -127,7 +127,7 @@ impl Store {
     pub(crate) fn change_leases(&mut self, command: &LeaseCommand) -> Result<Answer, KvError> {
         match *command {
             LeaseCommand::Grant(LeaseId::NONE, _) => Err(KvError::LeaseNotFound),
-            LeaseCommand::Grant(_, seconds) if seconds > LONGEST_LEASE => Err(KvError::LeaseTooLong),
+            LeaseCommand::Grant(_, seconds) if seconds > MAX_LEASE_TTL => Err(KvError::LeaseTooLong),
             LeaseCommand::Grant(id, _) if self.leases.get(id).is_ok() => Err(KvError::LeaseExists),
             LeaseCommand::Grant(id, seconds) => Ok(self.leases.start(id, seconds)),
             LeaseCommand::Renew(id) => {

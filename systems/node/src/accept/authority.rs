@@ -89,9 +89,9 @@ impl Rewriter {
         }
     }
 
-    /// Removes and returns up to `most` processed bytes.
-    pub(crate) fn pull(&mut self, most: usize) -> Bytes {
-        let given = self.bytes.split_to(self.seen.min(most)).freeze();
+    /// Removes and returns up to `max` processed bytes.
+    pub(crate) fn pull(&mut self, max: usize) -> Bytes {
+        let given = self.bytes.split_to(self.seen.min(max)).freeze();
         self.seen -= given.len();
         given
     }
@@ -193,10 +193,10 @@ impl Scan<'_> {
     /// Reads an integer with a prefix of `bits` bits (section 5.1). Two continuation bytes are enough for the
     /// values that matter here.
     fn number(&mut self, bits: u32) -> Option<usize> {
-        let most = (1_usize << bits) - 1;
-        let mut number = usize::from(*self.block.get(self.at)?) & most;
+        let max = (1_usize << bits) - 1;
+        let mut number = usize::from(*self.block.get(self.at)?) & max;
         self.at += 1;
-        if number < most {
+        if number < max {
             return Some(number);
         }
         for shift in [0, 7] {

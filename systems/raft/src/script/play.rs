@@ -144,7 +144,7 @@ impl Shape {
             config.bugs = bugs;
             config.append_bytes = append.unwrap_or(config.append_bytes);
             config.window.messages = window.unwrap_or(config.window.messages);
-            config.tail = tail.map_or(config.tail, |usual| Tail { usual, most: usual * 2 });
+            config.tail = tail.map_or(config.tail, |usual| Tail { usual, max: usual * 2 });
             config.lease = lease.map(|drift| Lease { drift });
         });
         cluster.tolerant = true;

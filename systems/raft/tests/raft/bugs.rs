@@ -103,7 +103,7 @@ fn run(seed: u64, bugs: Bugs) -> Option<String> {
         let mut cluster = Cluster::new(if shape & 6 == 0 { 5 } else { 3 }, move |config| {
             config.bugs = bugs;
             config.append_bytes = if shape & 8 == 0 { 1 } else { 1 << 20 };
-            config.tail = raft::Tail { usual: 2, most: 6 };
+            config.tail = raft::Tail { usual: 2, max: 6 };
             config.catch_up = 3;
             config.window.messages = if shape & 64 == 0 { 1 } else { 64 };
             config.lease = (shape & 32 == 0).then_some(raft::Lease { drift: 100 });

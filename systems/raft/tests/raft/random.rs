@@ -15,15 +15,15 @@ use raft::{Input, Membership, NodeId, Output, Raft, Restored, Timer};
 use crate::cluster::events::{RandomEvents, Weights};
 
 /// Generates one random number for each event in a run.
-fn numbers(most: usize) -> impl Strategy<Value = Vec<u64>> {
-    prop::collection::vec(any::<u64>(), 0..most)
+fn numbers(max: usize) -> impl Strategy<Value = Vec<u64>> {
+    prop::collection::vec(any::<u64>(), 0..max)
 }
 
 fn run(nodes: u16, append_bytes: usize, weights: u64, numbers: &[u64]) -> Cluster {
     let weights = Weights::of(weights);
     let mut cluster = Cluster::new(nodes, move |config| {
         config.append_bytes = append_bytes;
-        config.tail = raft::Tail { usual: 2, most: 6 };
+        config.tail = raft::Tail { usual: 2, max: 6 };
         config.catch_up = 3;
     });
     cluster.slow_disks = true;

@@ -19,7 +19,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         call: Call<M::Query>,
         effects: &mut Effects<M::Reply>,
     ) {
-        let deadline = now.mono.after(self.config.patience);
+        let deadline = now.mono.after(self.config.call_timeout);
         if self.waiting.is_empty() {
             effects.arm.insert(Timer::Calls, Wait::Exactly(CHECK_CALLS));
         }

@@ -25,7 +25,7 @@ pub struct Config {
     /// The range from which each election timeout is sampled. The upper bound is exclusive.
     pub election: (Duration, Duration),
     /// The timeout for a client call.
-    pub patience: Duration,
+    pub call_timeout: Duration,
     /// The maximum number of pending calls.
     pub calls: usize,
     /// The capacity of the session table. It must be the same on all members, because evicting a session
@@ -66,7 +66,7 @@ impl Config {
             boot,
             heartbeat: Duration::from_millis(50),
             election: (Duration::from_millis(300), Duration::from_millis(600)),
-            patience: Duration::from_secs(5),
+            call_timeout: Duration::from_secs(5),
             calls: 8192,
             sessions: sessions::LIMIT,
             uncommitted: 64 << 20,

@@ -58,7 +58,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
                 }
             }
             Opening::Closed if self.raft.leader().is_some() => {
-                self.own.requested(now.mono, self.config.patience);
+                self.own.requested(now.mono, self.config.call_timeout);
                 let request = Request { id: self.own.opening(), floor: 1 };
                 self.batch.proposals.push(Proposal { request, wanted: raft::Wanted::Session });
             }
@@ -102,9 +102,9 @@ impl OwnSession {
     /// Duplicates are safe, but each adds a log entry, so frequent retries could keep a backlog from
     /// draining. The backoff therefore doubles, up to a quarter of the call timeout. With that cap, two
     /// requests can be lost before a write that is waiting for the session times out.
-    fn requested(&mut self, now: Mono, patience: Duration) {
+    fn requested(&mut self, now: Mono, call_timeout: Duration) {
         self.state = Opening::Requested(now.after(self.pause));
-        self.pause = (self.pause * 2).min(patience / 4).max(CHECK_CALLS);
+        self.pause = (self.pause * 2).min(call_timeout / 4).max(CHECK_CALLS);
     }
 
     /// Resets the backoff if the opening request was rejected, because a rejected request adds no log entry.

@@ -45,7 +45,7 @@ pub(crate) fn config(snapshot_every: u64) -> Config {
     config.log.segment_size = 600;
     config.snapshots =
         Rule { entries: snapshot_every, bytes: u64::MAX, small: u64::MAX, large: u64::MAX, piece: 40 };
-    config.tail = raft::Tail { usual: 2, most: 5 };
+    config.tail = raft::Tail { usual: 2, max: 5 };
     config
 }
 
@@ -226,9 +226,9 @@ impl Cluster {
         for (timer, wait) in effects.arm {
             let wait = match wait {
                 Wait::Exactly(wait) => wait,
-                Wait::Between(least, most) => {
+                Wait::Between(min, max) => {
                     let thousandths = u32::try_from((self.random)() % 1000).unwrap();
-                    least + most.checked_sub(least).unwrap() * thousandths / 1000
+                    min + max.checked_sub(min).unwrap() * thousandths / 1000
                 }
             };
             let deadline = self.now.mono.after(wait);

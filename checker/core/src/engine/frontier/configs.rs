@@ -52,7 +52,7 @@ pub(crate) struct Keep {
     /// Whether to drop dominated configurations.
     pub(crate) dominance: bool,
     /// The maximum number of configurations with the same bits and state. Further ones are rejected.
-    pub(crate) most: usize,
+    pub(crate) max: usize,
     pub(crate) mutant: Mutant,
 }
 
@@ -136,7 +136,7 @@ impl<'m, const W: usize> Configs<'m, W> {
         self.live = 0;
     }
 
-    /// Inserts a configuration. Returns false if it is dominated by another one, or exceeds `Keep::most`.
+    /// Inserts a configuration. Returns false if it is dominated by another one, or exceeds `Keep::max`.
     pub(crate) fn insert(&mut self, config: Config<W>, used_sets: &UsedSets<'_>) -> Result<bool, Stop> {
         let all = &self.all;
         let read_only = self.read_only;
@@ -164,7 +164,7 @@ impl<'m, const W: usize> Configs<'m, W> {
                 kept += 1;
             }
         }
-        if kept >= self.keep.most {
+        if kept >= self.keep.max {
             return Ok(false);
         }
         // Prune only now, so that a rejected configuration displaces nothing.

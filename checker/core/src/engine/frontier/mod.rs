@@ -88,15 +88,15 @@ pub(crate) fn search(problem: &Problem<'_>) -> Result<Solution, Stop> {
 
 /// Returns the maximum number of concurrently open ops, not counting unanswered ops.
 fn max_open(problem: &Problem<'_>) -> usize {
-    let (mut open, mut most) = (0_usize, 0);
+    let (mut open, mut max) = (0_usize, 0);
     for event in problem.events {
         match *event {
             Event::Invoked(op) => open += usize::from(!problem.ops[op as usize].is_open),
             Event::Acknowledged(_) => open -= 1,
         }
-        most = most.max(open);
+        max = max.max(open);
     }
-    most
+    max
 }
 
 /// Searches for a linearization, using a bitset of `W` words for the open ops.

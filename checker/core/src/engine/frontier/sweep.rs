@@ -119,7 +119,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
     ) -> Result<Sweep<'a, W>, Stop> {
         let mutant = setup.mutant;
         let alike = if let Precision::Beam(alike) = precision { alike } else { usize::MAX };
-        let keep = Keep { dominance: setup.reductions.dominance, most: alike, mutant };
+        let keep = Keep { dominance: setup.reductions.dominance, max: alike, mutant };
         let configs = || Configs::new(meter, keep);
         let (begin, _) = states.known();
         let mut sweep = Sweep {
@@ -507,11 +507,11 @@ impl<'a, const W: usize> Sweep<'a, W> {
         if self.steps % STRIDE == 1 { self.meter.check(self.turn) } else { Ok(()) }
     }
 
-    /// Saves up to `most` of the frontier's model states, for the report of a violation.
-    pub(crate) fn report(&self, most: usize) {
+    /// Saves up to `max` of the frontier's model states, for the report of a violation.
+    pub(crate) fn report(&self, max: usize) {
         let mut states: Vec<StateId> = Vec::new();
         for config in self.now.iter() {
-            if states.len() < most && !states.contains(&config.state) {
+            if states.len() < max && !states.contains(&config.state) {
                 states.push(config.state);
             }
         }

@@ -77,7 +77,7 @@ impl<'m> UsedSets<'m> {
         }
         let mut others = self.known[two as usize].iter();
         self.known[one as usize].iter().all(|&(class, count)| {
-            others.find(|&&(of, _)| of >= class).is_some_and(|&(of, most)| of == class && most >= count)
+            others.find(|&&(of, _)| of >= class).is_some_and(|&(of, max)| of == class && max >= count)
         })
     }
 }

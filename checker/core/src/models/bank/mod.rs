@@ -207,8 +207,8 @@ pub enum Balances {
 pub struct Gain {
     /// The net change so far, which may be negative.
     pub(crate) now: i64,
-    /// The lowest value that `now` has had. Without overdrafts, the opening balance was at least `-least`.
-    pub(crate) least: i64,
+    /// The lowest value that `now` has had. Without overdrafts, the opening balance was at least `-min`.
+    pub(crate) min: i64,
     /// An exclusive upper bound on the opening balance, implied by rejected transfers.
     pub(crate) below: Option<i64>,
 }
@@ -249,7 +249,7 @@ impl Bank {
         let gains = Arc::make_mut(gains);
         gains[from].now -= amount;
         if !self.overdraft {
-            gains[from].least = gains[from].least.min(gains[from].now);
+            gains[from].min = gains[from].min.min(gains[from].now);
         }
         gains[to].now += amount;
     }
@@ -332,7 +332,7 @@ impl Model for Bank {
                 let enough = |(balance, gain): (&i64, &Gain)| {
                     let opening = balance - gain.now;
                     self.overdraft
-                        || opening + gain.least >= 0 && gain.below.is_none_or(|below| opening < below)
+                        || opening + gain.min >= 0 && gain.below.is_none_or(|below| opening < below)
                 };
                 let possible = shown.iter().zip(gains.iter()).all(enough);
                 *state = Balances::Known(shown);

@@ -40,7 +40,7 @@ pub(super) struct OutOfBounds {
     pub(crate) earlier: Option<u32>,
     /// The earlier sum plus the adds that definitely took effect between it and the read.
     pub(crate) certain: i128,
-    pub(crate) least: i128,
+    pub(crate) min: i128,
     pub(crate) greatest: i128,
 }
 
@@ -93,7 +93,7 @@ struct Baseline {
 impl Baseline {
     /// Returns the lowest sum that a later read may return. `invoked` has the totals of all adds invoked so
     /// far.
-    fn least(&self, invoked: Sums) -> i128 {
+    fn min(&self, invoked: Sums) -> i128 {
         self.sum + self.after.positive + invoked.negative - self.before.negative
     }
 
@@ -106,14 +106,14 @@ impl Baseline {
     /// Checks a read's `sum` against the bounds from this baseline. `invoked` has the totals of all adds
     /// invoked before the read completed.
     fn check(&self, read: u32, sum: i128, invoked: Sums) -> Option<OutOfBounds> {
-        let least = self.least(invoked);
+        let min = self.min(invoked);
         let greatest = self.greatest(invoked);
-        (sum < least || sum > greatest).then(|| OutOfBounds {
+        (sum < min || sum > greatest).then(|| OutOfBounds {
             read,
-            is_too_low: sum < least,
+            is_too_low: sum < min,
             earlier: self.read.map(|(earlier, _)| earlier),
             certain: self.sum + self.after.negative + self.after.positive,
-            least,
+            min,
             greatest,
         })
     }
@@ -153,7 +153,7 @@ pub(super) fn first_out_of_bounds(initial: i64, spans: &[Span<'_, Op>]) -> Optio
                 let read = Some((op, span.end()));
                 let new = Baseline { sum, read, before: earlier[0].after, after: Sums::default() };
                 let [_, lower, upper] = &mut baselines;
-                if new.least(invoked) >= lower.least(invoked) {
+                if new.min(invoked) >= lower.min(invoked) {
                     *lower = new;
                 }
                 if new.greatest(invoked) <= upper.greatest(invoked) {

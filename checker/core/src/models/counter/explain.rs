@@ -19,13 +19,13 @@ pub(super) fn explain(refuted: &Refuted<'_, Counter>) -> Explanation {
 
 /// Explains a sum outside the bounds that the adds allow.
 fn contradicts_adds(refuted: &Refuted<'_, Counter>, found: &OutOfBounds) -> Explanation {
-    let OutOfBounds { certain, least, greatest, .. } = found;
+    let OutOfBounds { certain, min, greatest, .. } = found;
     let initial = if refuted.initial == 0 { "" } else { "the initial value and " };
     let failed = suspected_failed_add(refuted, *certain);
-    let reach = if least == greatest {
+    let reach = if min == greatest {
         "no other add can have changed that".to_owned()
     } else {
-        format!("with the other adds it can be between {least} and {greatest}")
+        format!("with the other adds it can be between {min} and {greatest}")
     };
     let last = refuted.last_before(|span| matches!(span.attempt.op, Op::Add(_)));
     let last_of_them = last.map_or_else(String::new, |last| {
@@ -57,7 +57,7 @@ fn suspected_failed_add(refuted: &Refuted<'_, Counter>, expected: i128) -> Optio
 /// Explains a sum that is too far from the sum of an earlier read.
 fn contradicts_read(refuted: &Refuted<'_, Counter>, found: &OutOfBounds, earlier: usize) -> Explanation {
     let bound = if found.is_too_low {
-        format!("at least {}", found.least)
+        format!("at least {}", found.min)
     } else {
         format!("at most {}", found.greatest)
     };

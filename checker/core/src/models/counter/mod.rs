@@ -222,10 +222,10 @@ mod tests {
 
     #[test]
     fn sum_does_not_wrap_around() {
-        let most = i64::MAX;
-        let add = format!("0 add {most}\n0 ! {most}\n");
+        let max = i64::MAX;
+        let add = format!("0 add {max}\n0 ! {max}\n");
         assert_ne!(check_lines(&format!("{add}0 add 1\n0 ! 1\n1 read\n1 ! {}", i64::MIN)), "valid");
-        assert_eq!(check_lines(&format!("{add}0 add 1\n0 x\n1 read\n1 ! {most}")), "valid");
+        assert_eq!(check_lines(&format!("{add}0 add 1\n0 x\n1 read\n1 ! {max}")), "valid");
     }
 
     /// Each pending add doubles the number of subsets that a search would have to try.

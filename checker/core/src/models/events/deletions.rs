@@ -83,7 +83,7 @@ impl<'a> Deletions<'a> {
         // Reads of the metadata itself are not checked.
         let Some((by, last)) = self.whole.filter(|_| !name.is_metadata) else { return Ok(Some(began.value)) };
         let mut from = began.value;
-        let mut most = usize::MAX;
+        let mut max = usize::MAX;
         let mut is_possible = true;
         if let Ret::Changed { position } = ret {
             let own = span.attempt.op.events().first();
@@ -93,13 +93,13 @@ impl<'a> Deletions<'a> {
             // The delete wrote no event at this position, so the stream must already have been deleted. The
             // response then gives the store's last position, so check only the state at that position.
             from = from.max(last.min(Some(*position)));
-            most = 1;
+            max = 1;
             is_possible = began.value <= Some(*position)
                 && own.is_none_or(|own| !facts.position.contains_key(own) || facts.attempts(*own) > 1);
         }
         let empty = Stream::default();
         let stream = self.streams.get(name.stream).unwrap_or(&empty);
-        let mut states = stream.states_from(from).take(most).filter(|_| is_possible);
+        let mut states = stream.states_from(from).take(max).filter(|_| is_possible);
         if let Some(state) = states.find(|state| explains(facts, state, &span.attempt.op, ret)) {
             return Ok(Some(state.position));
         }
@@ -139,14 +139,14 @@ fn explains_exactly(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> boo
         last == state.last && !state.is_gone(expected) && may_reject
     };
     // With `$maxAge`, the oldest events may have expired.
-    let fits = |count: u64, most: u64| count == most || count < most && state.has_age();
+    let fits = |count: u64, max: u64| count == max || count < max && state.has_age();
     match (op, ret) {
         (Op::Read { last }, Ret::Events(events)) => {
             let visible = if state.is_deleted { 0..0 } else { state.visible(false) };
             let count = events.len() as u64;
-            let most = last.unwrap_or(u64::MAX).min(visible.end - visible.start);
+            let max = last.unwrap_or(u64::MAX).min(visible.end - visible.start);
             let revisions = visible.end - count.min(visible.end)..visible.end;
-            fits(count, most)
+            fits(count, max)
                 && if last.is_some() { are(events, revisions.rev()) } else { are(events, revisions) }
         }
         (Op::Follow { after, .. }, Ret::Followed { events, upto, caught_up }) => {
@@ -358,8 +358,8 @@ mod tests {
         (ALL, read(&[&[seen(1, 0, 1, "k"), seen(2, 0, 2, "$$k")], others].concat()))
     }
 
-    fn read_last(most: u64, events: &[Seen]) -> (&'static str, (Op, Ret)) {
-        (ALL, (Op::Read { last: Some(most) }, read(events).1))
+    fn read_last(max: u64, events: &[Seen]) -> (&'static str, (Op, Ret)) {
+        (ALL, (Op::Read { last: Some(max) }, read(events).1))
     }
 
     fn follow(events: &[Seen], upto: u64, caught_up: bool) -> (&'static str, (Op, Ret)) {

@@ -212,8 +212,8 @@ fn states(
         (Op::Read { last }, Ret::Events(events)) if is_of_all(stream) && last.is_none() => {
             all_events(spans, facts, positions, op, events)
         }
-        (Op::Read { last: Some(most) }, Ret::Events(events)) if is_of_all(stream) => {
-            last_events(spans, facts, positions, op, (events, *most))
+        (Op::Read { last: Some(max) }, Ret::Events(events)) if is_of_all(stream) => {
+            last_events(spans, facts, positions, op, (events, *max))
         }
         (Op::Read { last }, Ret::Events(events)) => {
             let count = events.len() as u64;
@@ -223,8 +223,8 @@ fn states(
             };
             let expected: Vec<u64> = match (last, highest) {
                 (None, _) => (0..count).collect(),
-                (Some(most), Some(highest)) => {
-                    (0..=highest).rev().take(usize::try_from(*most).unwrap_or(usize::MAX)).collect()
+                (Some(max), Some(highest)) => {
+                    (0..=highest).rev().take(usize::try_from(*max).unwrap_or(usize::MAX)).collect()
                 }
                 (Some(_), None) => Vec::new(),
             };
@@ -451,15 +451,15 @@ fn last_events(
     facts: &Facts<'_>,
     positions: &[(u64, Known<u64>)],
     op: usize,
-    (events, most): (&[Seen], u64),
+    (events, max): (&[Seen], u64),
 ) -> Result<States, Clash> {
     let at = index(&spans[op]);
     let last = events.first().map(|event| event.position).or(facts.empty());
     let known = positions.partition_point(|(position, _)| Some(*position) <= last);
-    let newest = positions[..known].iter().rev().take(usize::try_from(most).unwrap_or(usize::MAX));
+    let newest = positions[..known].iter().rev().take(usize::try_from(max).unwrap_or(usize::MAX));
     if !newest.map(|(position, _)| *position).eq(events.iter().map(|event| event.position)) {
         let sentence = format!(
-            "a read of the last {most} of all events left some out, or returned them in the wrong order (index {at})"
+            "a read of the last {max} of all events left some out, or returned them in the wrong order (index {at})"
         );
         return Err(Clash { sentence, ops: vec![op] });
     }

@@ -59,7 +59,7 @@ impl State {
         }
         let Metadata { truncate_before, max_count, .. } = self.metadata;
         let hidden = if self.is_deleted { u64::MAX } else { truncate_before.unwrap_or(0) };
-        let first = hidden.max(max_count.map_or(0, |most| next.saturating_sub(most)));
+        let first = hidden.max(max_count.map_or(0, |max| next.saturating_sub(max)));
         first.min(if self.is_over { next.saturating_sub(1) } else { next })..next
     }
 

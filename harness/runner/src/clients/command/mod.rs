@@ -33,7 +33,7 @@ use tokio::time::{Instant, sleep, timeout};
 use workload::application::Ruling;
 use workload::registry::{Entry, Via};
 use workload::store::InvalidResponse;
-use workload::{PATIENCE, application};
+use workload::{OP_TIMEOUT, application};
 
 use crate::capture::Transcript;
 use crate::cluster::addresses::Endpoints;
@@ -427,7 +427,7 @@ impl Running {
     async fn describe_exit(mut self, stderr: Arc<Transcript>, secrets: Arc<Secrets>) -> String {
         let mut process = self.process.take().expect("it is taken at the end");
         // Stop the process to get its exit status. It closed its stdout, so it has probably exited already.
-        let stop = move || process.stop(PATIENCE);
+        let stop = move || process.stop(OP_TIMEOUT);
         let ending = tokio::task::spawn_blocking(stop).await.expect("stopping a program does not panic");
         let how = ending.map_or_else(|error| error.to_string(), |ending| describe(ending.status));
         let read = move || LastWords::read(&[&stderr], |text| secrets.concealed_log(text));

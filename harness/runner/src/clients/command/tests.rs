@@ -175,7 +175,7 @@ async fn first_op_of_a_later_program_times_out_like_any_other() {
     let mut client = clients.client();
     let outcome =
         tokio::select! { outcome = ask(&mut *client, Op::Write(2)) => outcome, never = pass_time => never };
-    assert!(matches!(outcome, Ok(Outcome::Info(_))) && began.elapsed() < 2 * PATIENCE, "{outcome:?}");
+    assert!(matches!(outcome, Ok(Outcome::Info(_))) && began.elapsed() < 2 * OP_TIMEOUT, "{outcome:?}");
 }
 
 #[tokio::test]

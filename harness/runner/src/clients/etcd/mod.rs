@@ -37,7 +37,7 @@ use tonic::{Code, ConnectError, Status};
 use wire::etcdserverpb::{
     CompactionRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest,
 };
-use workload::PATIENCE;
+use workload::OP_TIMEOUT;
 use workload::registry::Via;
 use workload::store::{Answer, InvalidResponse, Reply, Request, Revision, Watch};
 
@@ -149,7 +149,7 @@ struct Client {
 pub fn channel(address: SocketAddr) -> Channel {
     let endpoint = Endpoint::from_shared(format!("http://{address}"));
     let endpoint = endpoint.expect("an address with a port makes a valid URL");
-    endpoint.connect_timeout(PATIENCE).tcp_nodelay(true).connect_lazy()
+    endpoint.connect_timeout(OP_TIMEOUT).tcp_nodelay(true).connect_lazy()
 }
 
 impl protocol::Client for Client {

@@ -201,12 +201,12 @@ impl Client {
                 return Err(ClientError::Program("only simulated clients delete streams".to_owned()));
             }
             Op::Read { last } => {
-                let patience = if stream.as_str() == ALL { READ_ALL_TIMEOUT.max(limit) } else { limit };
-                match timeout(patience, self.read(&stream, read(&stream, *last))).await {
+                let time_limit = if stream.as_str() == ALL { READ_ALL_TIMEOUT.max(limit) } else { limit };
+                match timeout(time_limit, self.read(&stream, read(&stream, *last))).await {
                     Ok(Ok(events)) => OpOutcome::Answer(Ret::Events(Arc::new(events?))),
                     // A read changes nothing, so any error is a definite failure.
                     Ok(Err(status)) => OpOutcome::Failed(error_message(&status)),
-                    Err(_elapsed) => OpOutcome::Failed(format!("no response within {patience:?}")),
+                    Err(_elapsed) => OpOutcome::Failed(format!("no response within {time_limit:?}")),
                 }
             }
         };

@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use workload::redis::{LONGEST, RedisResponse, RespError};
+use workload::redis::{MAX_RESPONSE_SIZE, RedisResponse, RespError};
 
 /// The longest header line, status or error, in bytes.
 const MAX_LINE_LEN: usize = 64 << 10;
@@ -41,7 +41,9 @@ pub async fn receive(
             read.advance(length);
             return Ok(response);
         }
-        if read.len() > LONGEST || (read.len() > MAX_LINE_LEN && !read[..MAX_LINE_LEN].contains(&b'\n')) {
+        if read.len() > MAX_RESPONSE_SIZE
+            || (read.len() > MAX_LINE_LEN && !read[..MAX_LINE_LEN].contains(&b'\n'))
+        {
             return Err(bad(RespError::of(read)));
         }
         if stream.read_buf(read).await? == 0 {

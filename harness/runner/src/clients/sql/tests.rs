@@ -8,7 +8,7 @@ use checker::register::{Op, Ret};
 use history::{Completion, Invocation, Outcome};
 use serde_json::{Value, json};
 use workload::sql::{Table, Terms};
-use workload::{PATIENCE, Registers};
+use workload::{OP_TIMEOUT, Registers};
 
 use super::session::QueryResponse;
 use super::*;
@@ -103,7 +103,7 @@ async fn value_that_no_client_wrote_is_a_violation() {
 async fn transaction(client: &mut Client, steps: Value) -> Result<Completion, (StatementError, bool)> {
     let (session, level) = (client.session.as_deref_mut().unwrap(), Isolation::Serializable);
     let mut transaction =
-        Transaction::new(session, client.dialect, level, Instant::now() + PATIENCE, PATIENCE);
+        Transaction::new(session, client.dialect, level, Instant::now() + OP_TIMEOUT, OP_TIMEOUT);
     let terms = Terms { table: Table::Lists, isolation: level, stays_open: 0 };
     let invocation = Invocation { f: "txn".to_owned(), value: steps };
     let done = ops::execute(&mut transaction, &terms, "", &invocation, &client.shared).await;

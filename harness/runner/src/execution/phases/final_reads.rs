@@ -24,7 +24,7 @@ const COMPARE_EVERY: Duration = Duration::from_millis(100);
 /// The number of recovery timeouts for which the harness waits while replicas are still catching up.
 const MAX_CATCH_UP: u32 = 4;
 /// The interval between runs of the system file's `agree` command.
-const ASK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The minimum timeout for the final reads. Long runs get more time.
 pub(super) const FINAL_READS: Duration = Duration::from_mins(1);
 /// How long after its acknowledgement a write may be missing at every node before it counts as lost.
@@ -163,7 +163,7 @@ impl Run {
                 self.ending.doubts.push(Reason::NoAgreement.because(sentence));
                 return false;
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
 
         let protocol = self.plan.system.protocol();

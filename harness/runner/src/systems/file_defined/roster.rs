@@ -19,7 +19,7 @@ use super::{running, services};
 use crate::cluster::interface::system::System;
 use crate::paths::{is_file, is_program};
 use crate::registry::bundled;
-use crate::settings::options::{MOST_NODES, NetworkKind};
+use crate::settings::options::{MAX_NODES, NetworkKind};
 use crate::systems::{Lookup, catalogue, load};
 
 /// The maximum nesting depth of system files. Deeper nesting is treated as an include cycle.
@@ -371,7 +371,7 @@ impl Roster {
             role.nodes = (numbered + 1..=numbered + count).map(NodeId).collect();
             role.program = lookup.role_programs.get(name).cloned();
             numbered += count;
-            if numbered > MOST_NODES {
+            if numbered > MAX_NODES {
                 return Err(ConfigError::TooManyNodes);
             }
         }

@@ -166,8 +166,8 @@ fn read(
     let is_of_all = stream.as_str() == ALL;
     let source = if is_of_all { Source::All } else { Source::Stream(stream.as_str().to_owned().into()) };
     let begin = if last.is_some() { Begin::End } else { Begin::Start };
-    let most = last.unwrap_or(u64::MAX);
-    let Ok(mut cursor) = Cursor::read(view, source, begin, last.is_some(), most, None) else {
+    let max = last.unwrap_or(u64::MAX);
+    let Ok(mut cursor) = Cursor::read(view, source, begin, last.is_some(), max, None) else {
         return Ok(Vec::new());
     };
     let mut found = Vec::new();

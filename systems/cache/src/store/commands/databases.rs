@@ -29,7 +29,7 @@ fn max_removals(call: &Call<'_, '_>) -> usize {
 
 /// Validates a database number.
 pub(super) fn database(call: &Call<'_, '_>, number: i64) -> Result<usize, CommandError> {
-    if number != 0 && call.longest == request::LONGEST_IN_CLUSTER && !call.store.is_unsharded {
+    if number != 0 && call.longest == request::MAX_CLUSTER_STRING_SIZE && !call.store.is_unsharded {
         return Err(CommandError::Other(ONLY_DATABASE_0));
     }
     usize::try_from(number)

@@ -96,7 +96,7 @@ impl Store {
         context: &mut Context<'_>,
         mutations: Option<&mut Vec<Mutation>>,
     ) {
-        self.call_within(crate::request::LONGEST, spec, words, context, mutations);
+        self.call_within(crate::request::MAX_STRING_SIZE, spec, words, context, mutations);
     }
 
     pub(crate) fn call_within(

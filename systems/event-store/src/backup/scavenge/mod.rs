@@ -77,7 +77,7 @@ impl Scavenge {
         };
         // Limit a projection's state to a third of the memory, because it may be held twice: with and without
         // the erased events.
-        let registry = Registry::new(codes.clone()).with_most_memory(node::memory() / 3);
+        let registry = Registry::new(codes.clone()).with_max_memory(node::memory() / 3);
         let (store, report) = self.rewrite(registry.clone(), output.as_ref())?;
 
         let Some(output) = output else { return Ok(report.dry_run(self.allowed)) };

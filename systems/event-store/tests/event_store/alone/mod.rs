@@ -33,7 +33,7 @@ fn config() -> Config {
     config.log.segment_size = 2_000;
     config.log.zeros_ahead = 0;
     config.snapshots = Rule { entries: 12, ..Rule::default() };
-    config.tail = raft::Tail { usual: 2, most: 2 };
+    config.tail = raft::Tail { usual: 2, max: 2 };
     config
 }
 

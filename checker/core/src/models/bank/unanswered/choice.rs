@@ -36,27 +36,27 @@ impl Class {
 /// The inclusive target range for an account's net gain.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Target {
-    pub(super) least: i128,
-    pub(super) most: i128,
+    pub(super) min: i128,
+    pub(super) max: i128,
 }
 
 impl Target {
     /// A bound that exceeds any balance, but is small enough that sums don't overflow.
     const FAR: i128 = 1 << 100;
-    pub(super) const ANY: Target = Target { least: -Target::FAR, most: Target::FAR };
+    pub(super) const ANY: Target = Target { min: -Target::FAR, max: Target::FAR };
 
     pub(super) fn exactly(gain: i128) -> Target {
-        Target { least: gain, most: gain }
+        Target { min: gain, max: gain }
     }
 
     /// Returns the remaining target after this gain.
     pub(super) fn after(self, gain: i128) -> Target {
-        Target { least: self.least - gain, most: self.most - gain }
+        Target { min: self.min - gain, max: self.max - gain }
     }
 
     /// Returns the minimum amount that must still move into or out of the account.
     fn gap(self) -> i128 {
-        self.least.max(-self.most).max(0)
+        self.min.max(-self.max).max(0)
     }
 }
 
@@ -137,7 +137,7 @@ impl<'a> Choice<'a> {
         steps: &mut Steps<'_>,
         accept: Accept<'_>,
     ) -> Result<End, Stop> {
-        if self.wanted.iter().any(|wanted| wanted.least > wanted.most) {
+        if self.wanted.iter().any(|wanted| wanted.min > wanted.max) {
             return Ok(End::Exhausted);
         }
         let last_step = steps.taken + effort;
@@ -197,7 +197,7 @@ impl<'a> Choice<'a> {
     }
 
     fn direction(&self, account: usize) -> usize {
-        if self.wanted[account].least > 0 { IN } else { OUT }
+        if self.wanted[account].min > 0 { IN } else { OUT }
     }
 
     /// Returns an account's slack: the total of its unused transfers in the needed direction, minus its

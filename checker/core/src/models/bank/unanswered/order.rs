@@ -303,7 +303,7 @@ impl<'a> Search<'_, 'a> {
         let Some(goal) = Goal::of(self.bank, &node.place.balances, self.span(op), &self.classes) else {
             return Ok(());
         };
-        let most = if self.span(op).attempt.op == Op::Read { 1 } else { ALTERNATIVES };
+        let max = if self.span(op).attempt.op == Op::Read { 1 } else { ALTERNATIVES };
         let mut repairs = Vec::new();
         for &(latest, size) in LEVELS[level - 1] {
             let effort = self.effort / if (latest, size) == (ALL, ALL) { 2 } else { 16 };
@@ -313,7 +313,7 @@ impl<'a> Search<'_, 'a> {
                 if chosen.len() >= level {
                     repairs.extend(goal.in_order(&self.classes, chosen));
                 }
-                repairs.len() >= most
+                repairs.len() >= max
             })?;
             if !repairs.is_empty() {
                 break;
@@ -390,12 +390,12 @@ impl Goal {
         // No account may be overdrawn. The payer must have enough money if and only if the transfer
         // succeeded.
         let mut wanted: Vec<Target> =
-            known.iter().map(|known| Target { least: -known, ..Target::ANY }).collect();
+            known.iter().map(|known| Target { min: -known, ..Target::ANY }).collect();
         let payer = wanted.get_mut(usize::from(from))?;
         if span.ret() == Some(&Ret::Moved(true)) {
-            payer.least += i128::from(amount);
+            payer.min += i128::from(amount);
         } else {
-            payer.most = payer.least + i128::from(amount) - 1;
+            payer.max = payer.min + i128::from(amount) - 1;
         }
         Some(wanted)
     }
@@ -405,11 +405,11 @@ impl Goal {
     /// consistent with the successful and rejected transfers so far.
     fn before_first_read(gains: &[Gain], shown: &[i128]) -> Vec<Target> {
         let wanted = |(account, shown): (usize, &i128)| {
-            let Gain { now, least, below } = gains.get(account).copied().unwrap_or_default();
+            let Gain { now, min, below } = gains.get(account).copied().unwrap_or_default();
             let opening = shown - i128::from(now);
             Target {
-                least: below.map_or(Target::ANY.least, |below| opening - i128::from(below) + 1),
-                most: opening + i128::from(least),
+                min: below.map_or(Target::ANY.min, |below| opening - i128::from(below) + 1),
+                max: opening + i128::from(min),
             }
         };
         shown.iter().enumerate().map(wanted).collect()

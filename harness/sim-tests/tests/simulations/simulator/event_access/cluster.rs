@@ -130,7 +130,7 @@ impl Cluster {
         // Keep the log short, so that a restarted or isolated node must restore the user accounts from a
         // snapshot.
         config.snapshots.entries = 20;
-        config.tail = raft::Tail { usual: 2, most: 5 };
+        config.tail = raft::Tail { usual: 2, max: 5 };
         // Use small segments. `MemoryDisk` has no sparse files, so zeroing full-size segments would dominate
         // the test's run time.
         config.log.segment_size = 64 << 10;

@@ -75,7 +75,7 @@ impl Cluster {
         // Keep the log short, so that a partitioned node must catch up from a snapshot.
         config.snapshots.entries = 20;
         config.tail.usual = 5;
-        config.tail.most = 10;
+        config.tail.max = 10;
 
         let mut effects = Effects::default();
         let state = AuthStore::new(Store::new());

@@ -110,7 +110,7 @@ impl<'b> Call<'_, 'b> {
     /// `SUNIONSTORE` and `SPOP` need this check, because their changes can be much larger than their
     /// requests.
     fn check_change_size(&self, bytes: usize) -> Done {
-        if self.longest == crate::request::LONGEST_IN_CLUSTER && bytes > 256 << 20 {
+        if self.longest == crate::request::MAX_CLUSTER_STRING_SIZE && bytes > 256 << 20 {
             return Err(CommandError::Other("ERR in a cluster, one command can change at most 256 MiB"));
         }
         Ok(())
