@@ -59,7 +59,7 @@ mod writer;
 pub use attempt::{Attempt, History, Pairing, Torn};
 pub use details::{Extras, with_details};
 pub use fields::meant_by;
-pub use formats::detect::{Format, Glimpse, Opening};
+pub use formats::detect::{Format, Opening, WorkloadHints};
 pub use formats::edn::{Edn, EdnError, NotEdn};
 pub use formats::line::NotALine;
 pub use formats::porcupine_json::write_porcupine;

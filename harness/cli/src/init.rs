@@ -14,7 +14,7 @@ use report::exit::{CliError, Exit};
 use report::flags::unknown;
 use report::render;
 use report::words::{program, quote};
-use runner::systems::catalogue::{self, Entry};
+use runner::systems::catalog::{self, Entry};
 
 use self::examples::{EXAMPLES, Example};
 use crate::logging::log_warnings;
@@ -73,15 +73,15 @@ pub(crate) fn examples() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 fn template_named(name: &str) -> Result<Template, CliError> {
-    if let Some(entry) = catalogue::find(name) {
+    if let Some(entry) = catalog::find(name) {
         return Ok(Template::System(entry));
     }
     if let Some(example) = EXAMPLES.iter().find(|example| example.name == name) {
         return Ok(Template::Example(example));
     }
-    let systems = catalogue::entries().iter().map(Entry::name);
+    let systems = catalog::entries().iter().map(Entry::name);
     let known: Vec<&str> = systems.chain(EXAMPLES.iter().map(|example| example.name)).collect();
-    if catalogue::names().iter().any(|other| other == name) {
+    if catalog::names().iter().any(|other| other == name) {
         let known = known.join(", ");
         return Err(CliError::usage(format_args!(
             "{name} is written in Rust and has no files to copy; choose one of {known}"

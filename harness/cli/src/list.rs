@@ -10,7 +10,7 @@ use rayon::prelude::*;
 use report::bugs::{self, KnownBug};
 use report::exit::{CliError, Exit};
 use report::render;
-use runner::systems::{Lookup, catalogue};
+use runner::systems::{Lookup, catalog};
 use runner::{Plan, registry};
 use serde_json::{Map, Value, json};
 use strum::IntoStaticStr;
@@ -78,13 +78,13 @@ fn systems() -> Vec<Row> {
         let system = runner::systems::find(&name, &Lookup::default()).expect("the system is in the catalog");
         (name, system.spec().description.clone())
     };
-    catalogue::names().into_iter().map(row).collect()
+    catalog::names().into_iter().map(row).collect()
 }
 
 /// The options of the catalog systems, for `--set`.
 fn options() -> Vec<Row> {
     let mut rows = Vec::new();
-    for entry in catalogue::entries() {
+    for entry in catalog::entries() {
         for (name, default, about) in entry.options() {
             rows.push((name, format!("{}: {about} [default: {default}]", entry.name())));
         }
@@ -136,9 +136,8 @@ impl Topic {
 
 /// Each fault, with the commands that can inject it.
 fn faults() -> Vec<Row> {
-    let systems = catalogue::names()
-        .into_iter()
-        .filter_map(|name| runner::systems::find(&name, &Lookup::default()).ok());
+    let systems =
+        catalog::names().into_iter().filter_map(|name| runner::systems::find(&name, &Lookup::default()).ok());
     let real: Vec<Kind> = systems.flat_map(|system| system.spec().allowed_faults()).collect();
     let row = |kind: Kind| {
         // List the commands that can inject this fault.

@@ -16,7 +16,7 @@ use itertools::Itertools as _;
 use nemesis::Faults;
 use report::exit::CliError;
 use report::flags::{MAX_TIME_LIMIT, did_you_mean, seconds};
-use runner::systems::{Layout, Lookup, System, catalogue};
+use runner::systems::{Layout, Lookup, System, catalog};
 use runner::{
     Capabilities, CheckOptions, Disk, DiskOptions, LoadOptions, MAX_CLIENTS, MAX_NODES, NetworkKind,
     NetworkOptions, NodeOptions, OutputOptions, Plan, Timeouts,
@@ -35,7 +35,7 @@ const TRIAL_TIME_LIMIT: Duration = Duration::from_secs(4);
 
 fn find_system(name: &str, lookup: &Lookup) -> Result<Arc<dyn System>, CliError> {
     runner::systems::find(name, lookup).map_err(|error| {
-        let names = catalogue::names();
+        let names = catalog::names();
         let is_known = names.iter().any(|known| known == name);
         let is_misspelt = !runner::systems::is_file(name) && !name.contains("://") && !is_known;
         let near = if is_misspelt { did_you_mean(name, &names) } else { String::new() };

@@ -36,9 +36,9 @@ pub(crate) fn of(recording: &Recording, rng: &mut impl Rng) -> Vec<Vec<usize>> {
         // own group.
         let positions = first..recording.steps.len().min(point + 1);
         let shape = shape(recording, positions.clone());
-        let texts = recording.steps[positions].iter().map(|step| without_digits(&step.description));
+        let strings = recording.steps[positions].iter().map(|step| without_digits(&step.description));
         let is_end = point == recording.steps.len();
-        classified.push(((is_end, previous, shape.clone()), (texts.unique().collect_vec(), point)));
+        classified.push(((is_end, previous, shape.clone()), (strings.unique().collect_vec(), point)));
         first = point + 1;
         previous = shape;
     }

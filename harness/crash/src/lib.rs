@@ -166,8 +166,8 @@ fn find_failures(
         kinds.push(examine_failure(recorded, explorer, group, settings)?);
     }
     explorer.checker.set_budget(settings.reduce_for);
-    let remedies = kinds.iter().map(|finding| &finding.remedy);
-    let combined = fixes::combine(remedies, recording, explorer, settings.case.max_states)?;
+    let fixes = kinds.iter().map(|finding| &finding.fix);
+    let combined = fixes::combine(fixes, recording, explorer, settings.case.max_states)?;
     explorer.checker.set_budget(None);
 
     let blindness = if kinds.is_empty() { blindness::find(recorded, explorer, settings)? } else { None };
@@ -194,7 +194,7 @@ fn examine_failure(
     let checker = explorer.checker;
     let example = Example::of(group, recording);
     let mut finding =
-        Finding { example, states: group.states, is_certain: false, remedy: SuggestedFix::NotSearched };
+        Finding { example, states: group.states, is_certain: false, fix: SuggestedFix::NotSearched };
     if group.check_failure.is_undecided {
         return Ok(finding);
     }
@@ -213,8 +213,7 @@ fn examine_failure(
         CheckResult::Failed(_) => {
             finding.is_certain = true;
             if explains {
-                finding.remedy =
-                    fixes::find(&finding.example, recording, explorer, settings.case.max_states)?;
+                finding.fix = fixes::find(&finding.example, recording, explorer, settings.case.max_states)?;
             }
         }
         CheckResult::Passed | CheckResult::Skipped => {}

@@ -6,7 +6,7 @@
 
 /// Removes as many items as possible while `fails` returns true: chunks first, then single items (Zeller
 /// 1999). Nothing is returned, so `fails` must save the last failing list.
-pub(crate) fn minimise<T: Clone>(items: &[T], fails: &mut dyn FnMut(&[T]) -> bool) {
+pub(crate) fn reduce<T: Clone>(items: &[T], fails: &mut dyn FnMut(&[T]) -> bool) {
     let mut items = items.to_vec();
     if items.is_empty() || fails(&[]) {
         return;
@@ -37,7 +37,7 @@ mod tests {
     fn only_the_needed_items_remain() {
         let items: Vec<u32> = (0..100).collect();
         let mut kept = items.clone();
-        minimise(&items, &mut |left| {
+        reduce(&items, &mut |left| {
             let fails = [3, 50, 51, 97].iter().all(|needed| left.contains(needed));
             if fails {
                 kept = left.to_vec();
@@ -45,7 +45,7 @@ mod tests {
             fails
         });
         assert_eq!(kept, [3, 50, 51, 97]);
-        minimise(&items, &mut |left| {
+        reduce(&items, &mut |left| {
             kept = left.to_vec();
             true
         });

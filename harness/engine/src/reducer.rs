@@ -12,7 +12,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::delta_debugging::minimise;
+use crate::delta_debugging::reduce;
 use crate::seeds::run_seeds;
 
 /// An engine whose failing cases can be reduced. The implementation also decides whether a run reproduces the
@@ -161,7 +161,7 @@ impl<'a, E: Reducible> Reducer<'a, E> {
         tries: impl Fn(&E::Run) -> u64,
         keep: impl Fn(&mut E::Case, &[T]),
     ) {
-        minimise(items, &mut |kept| self.attempt(tries(self.run()), |case| keep(case, kept)));
+        reduce(items, &mut |kept| self.attempt(tries(self.run()), |case| keep(case, kept)));
     }
 
     /// Reduces a numeric parameter by binary search. `failing` is its value in the smallest case, and

@@ -72,8 +72,8 @@ fn packages_carry_the_notices_of_linked_code() {
     // The SPDX expression must include the licenses of glibc, matchit, prost, tokio, ICU and foldhash, none
     // of which offers an alternative license.
     let expression = metadata.lines().find_map(|line| line.strip_prefix("License-Expression: ")).unwrap();
-    for licence in ["LGPL-2.1-or-later", "BSD-3-Clause", "Apache-2.0", "MIT", "Unicode-3.0", "Zlib"] {
-        assert!(expression.split(" AND ").any(|term| term == licence), "no {licence} in {expression}");
+    for license in ["LGPL-2.1-or-later", "BSD-3-Clause", "Apache-2.0", "MIT", "Unicode-3.0", "Zlib"] {
+        assert!(expression.split(" AND ").any(|term| term == license), "no {license} in {expression}");
     }
 
     // The notices must include the license of all linked code, and must omit macros, build tools and test

@@ -60,7 +60,7 @@ pub(crate) fn program_client(
     Box::new(Command::new(launch, programs, secrets, primary, start_timeout, has_custom_ops))
 }
 
-/// Returns the built-in servers. Third-party systems are in [`crate::systems::catalogue`].
+/// Returns the built-in servers. Third-party systems are in [`crate::systems::catalog`].
 pub(crate) fn bundled() -> [Arc<dyn System>; 3] {
     [
         Arc::new(etcd::system::Raft::new()),

@@ -29,7 +29,7 @@ pub enum Files {
         /// The name of the system.
         name: &'static str,
         /// The name and the text of each file.
-        texts: &'static [(&'static str, &'static str)],
+        contents: &'static [(&'static str, &'static str)],
     },
 }
 
@@ -40,9 +40,9 @@ impl Files {
             Files::Directory(directory) => {
                 history::read_text(&directory.join(name)).map_err(io::Error::other)
             }
-            Files::BuiltIn { texts, .. } => {
+            Files::BuiltIn { contents, .. } => {
                 let (_, text) =
-                    texts.iter().find(|(other, _)| *other == name).ok_or(io::ErrorKind::NotFound)?;
+                    contents.iter().find(|(other, _)| *other == name).ok_or(io::ErrorKind::NotFound)?;
                 Ok((*text).to_owned())
             }
         }
@@ -69,7 +69,7 @@ impl Files {
     pub fn needs_directory(&self) -> bool {
         match self {
             Files::Directory(_) => true,
-            Files::BuiltIn { texts, .. } => texts.len() > 1,
+            Files::BuiltIn { contents, .. } => contents.len() > 1,
         }
     }
 }

@@ -64,7 +64,7 @@ impl Subject for SetOps {
         Op::Add(self.last)
     }
 
-    fn look() -> Op {
+    fn read() -> Op {
         Op::Read
     }
 }

@@ -103,7 +103,7 @@ impl Subject for BankOps {
         Op::Transfer { from, to, amount: rng.random_range(1..=self.greatest) }
     }
 
-    fn look() -> Op {
+    fn read() -> Op {
         Op::Read
     }
 }

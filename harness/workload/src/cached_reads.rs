@@ -78,7 +78,7 @@ impl Subject for Ops {
         Op::Write(self.last)
     }
 
-    fn look() -> Op {
+    fn read() -> Op {
         Op::Read
     }
 }

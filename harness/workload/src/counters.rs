@@ -83,7 +83,7 @@ impl Subject for CounterOps {
         Op::Add(rng.random_range(1..=self.greatest))
     }
 
-    fn look() -> Op {
+    fn read() -> Op {
         Op::Read
     }
 }

@@ -92,7 +92,7 @@ impl Keys {
     }
 
     /// Chooses a key without counting the op. Use this for ops that cost the checker nothing.
-    pub(crate) fn look(&mut self, rng: &mut ChaCha8Rng) -> Key {
+    pub(crate) fn choose_uncounted(&mut self, rng: &mut ChaCha8Rng) -> Key {
         let place = self.place(rng);
         self.use_at(place)
     }

@@ -69,8 +69,8 @@ pub use transfers::Transfers;
 pub use unique_ids::UniqueIds;
 pub use watch::Watches;
 
-/// Returns the number of seeds to test: `at_night` in nightly CI, and a tenth of that otherwise.
+/// Returns the number of seeds to test: `nightly` in nightly CI, and a tenth of that otherwise.
 #[cfg(test)]
-fn seeds(at_night: u64) -> u64 {
-    if std::env::var_os("HARNESS_NIGHT").is_some() { at_night } else { at_night / 10 }
+fn seeds(nightly: u64) -> u64 {
+    if std::env::var_os("HARNESS_NIGHT").is_some() { nightly } else { nightly / 10 }
 }

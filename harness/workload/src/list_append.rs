@@ -111,7 +111,7 @@ struct Txns {
 impl Txns {
     fn step(&mut self) -> MicroOp {
         if self.rng.random_bool(0.5) {
-            return MicroOp::Read(self.keys.look(&mut self.rng));
+            return MicroOp::Read(self.keys.choose_uncounted(&mut self.rng));
         }
         let value = next_value(&mut self.last, self.long.is_some(), false);
         MicroOp::Append(self.keys.draw(&mut self.rng), value)

@@ -28,7 +28,7 @@ pub trait Subject: Send {
     fn change(&mut self, rng: &mut ChaCha8Rng) -> Self::Op;
 
     /// The op that reads the whole object.
-    fn look() -> Self::Op;
+    fn read() -> Self::Op;
 }
 
 /// Invokes a [`Subject`]'s ops on many keys.
@@ -68,7 +68,7 @@ impl<S: Subject> Generator for PerKey<S> {
         let process = now.free[self.rng.random_range(0..now.free.len())];
         let key = self.keys.draw(&mut self.rng);
         let op = if self.readers.remove(&process) || self.rng.random_bool(S::READS) {
-            S::look()
+            S::read()
         } else {
             self.open.insert(process, key.clone());
             self.subject.change(&mut self.rng)
@@ -92,7 +92,7 @@ impl<S: Subject> Generator for PerKey<S> {
     }
 
     fn conclude(&mut self) {
-        let questions = self.keys.used().iter().map(|key| (Some(key.clone()), S::look()));
+        let questions = self.keys.used().iter().map(|key| (Some(key.clone()), S::read()));
         self.finish.get_or_insert_with(|| FinalReads::new(questions));
     }
 

@@ -124,7 +124,7 @@ pub struct Opening<R> {
 
 /// The fields of a client's line that help to recognize the workload.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Glimpse<'a> {
+pub struct WorkloadHints<'a> {
     /// The name of the op.
     pub f: &'a str,
     /// The line's `value`: the op's argument, or the value that it read.
@@ -146,7 +146,7 @@ impl<R: BufRead> Opening<R> {
     pub fn read_until(
         from: R,
         format: Option<Format>,
-        mut enough: impl FnMut(Glimpse<'_>) -> bool,
+        mut enough: impl FnMut(WorkloadHints<'_>) -> bool,
     ) -> io::Result<Opening<R>> {
         let mut rest = Tee { from, seen: Vec::new() };
         let start = first_lines(&mut input::normalized(&mut rest))?;
@@ -167,7 +167,7 @@ impl<R: BufRead> Opening<R> {
                 first_f.get_or_insert_with(|| raw.f.to_string());
                 let answered = raw.kind == Type::Ok;
                 let result = raw.result.as_ref();
-                if enough(Glimpse { f: &raw.f, value: &raw.value, answered, result }) {
+                if enough(WorkloadHints { f: &raw.f, value: &raw.value, answered, result }) {
                     break;
                 }
             }

@@ -508,7 +508,7 @@ impl Process {
 
     /// Sends SIGKILL like [`Process::strike`], but doesn't wait for the processes to stop first, because they
     /// may be blocked in a FUSE call.
-    pub fn strike_at_once(&mut self) -> io::Result<bool> {
+    pub fn strike_immediately(&mut self) -> io::Result<bool> {
         let earlier = self.ended()?.is_some();
         self.suspend()?;
         if self.ended.is_none() {

@@ -154,7 +154,7 @@ fn write(connection: &Connection, keys: Option<&[&Bytes]>, out: &mut Vec<u8>) {
         reply::text(out, CHANNEL.as_bytes());
     }
     match keys {
-        Some(keys) => reply::texts(out, keys),
+        Some(keys) => reply::strings(out, keys),
         None if connection.speaks_resp3 => out.extend_from_slice(b"_\r\n"),
         None => reply::nil(out),
     }

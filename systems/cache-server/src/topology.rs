@@ -90,7 +90,7 @@ pub(crate) fn locate(key: &[u8], cluster: &Cluster, out: &mut dyn Sink) {
     reply::list(out, nodes.len());
     for (node, role) in nodes {
         let address = map.nodes.get(&node).map_or("", |known| &known.address);
-        reply::texts(out, &[&cluster.members.name(node), address, role]);
+        reply::strings(out, &[&cluster.members.name(node), address, role]);
     }
 }
 
@@ -137,14 +137,14 @@ pub(crate) fn topology(asked: &command::Cluster, cluster: &Cluster, out: &mut dy
                 let (host, port) = place(*primary);
                 out.map(7 + usize::from(cluster.announces_tls));
                 let id = id(*primary);
-                let texts = [
+                let strings = [
                     ("id", &id[..]),
                     ("ip", &host),
                     ("endpoint", &host),
                     ("role", "master"),
                     ("health", if is_down(*primary) { "failed" } else { "online" }),
                 ];
-                for (name, value) in texts {
+                for (name, value) in strings {
                     reply::text(out.bytes(), name.as_bytes());
                     reply::text(out.bytes(), value.as_bytes());
                 }

@@ -152,9 +152,9 @@ pub fn list(out: &mut Vec<u8>, count: usize) {
 }
 
 /// Writes an array of bulk strings.
-pub fn texts(out: &mut Vec<u8>, texts: &[impl AsRef<[u8]>]) {
-    list(out, texts.len());
-    for one in texts {
+pub fn strings(out: &mut Vec<u8>, strings: &[impl AsRef<[u8]>]) {
+    list(out, strings.len());
+    for one in strings {
         text(out, one.as_ref());
     }
 }

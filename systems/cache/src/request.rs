@@ -248,9 +248,9 @@ mod tests {
 
     /// Parses the first request with the `redis_protocol` crate. Returns its words and its length in bytes.
     fn theirs(bytes: &[u8]) -> Option<(Vec<Vec<u8>>, usize)> {
-        let Ok(Some((OwnedFrame::Array(texts), length))) = decode(bytes) else { return None };
+        let Ok(Some((OwnedFrame::Array(strings), length))) = decode(bytes) else { return None };
         let word = |text| if let OwnedFrame::BulkString(word) = text { Some(word) } else { None };
-        let words: Vec<_> = texts.into_iter().map(word).collect::<Option<_>>()?;
+        let words: Vec<_> = strings.into_iter().map(word).collect::<Option<_>>()?;
         (!words.is_empty()).then_some((words, length))
     }
 

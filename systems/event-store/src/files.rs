@@ -118,7 +118,7 @@ impl Files for EventDirectory {
 
 /// The event files of a node. Clones share the cache and the limit on threads.
 #[derive(Clone, Debug)]
-pub(crate) struct Shelf {
+pub(crate) struct EventFiles {
     archive: Arc<Archive<EventDirectory>>,
     readers: Arc<Semaphore>,
     long: Arc<Semaphore>,
@@ -138,11 +138,11 @@ pub(crate) trait Job: Clone + Send + 'static {
     }
 }
 
-impl Shelf {
-    pub(crate) fn new(path: &Path) -> Shelf {
+impl EventFiles {
+    pub(crate) fn new(path: &Path) -> EventFiles {
         let directory =
             EventDirectory { path: path.to_owned(), open: Mutex::default(), damaged: Mutex::default() };
-        Shelf {
+        EventFiles {
             archive: Arc::new(Archive::new(directory)),
             readers: Arc::new(Semaphore::new(READERS)),
             long: Arc::new(Semaphore::new(MAX_LONG_OPERATIONS)),

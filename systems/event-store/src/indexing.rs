@@ -26,7 +26,7 @@ pub(crate) async fn extend_index(reader: Reader, figures: Figures) {
         let files = figures.files();
         let began = Instant::now();
         // Errors aren't reported here. A damaged file is already logged by the code that reads it.
-        let extended = reader.shelf().on_thread(true, move |archive| archive.extend_index(&view)).await;
+        let extended = reader.event_files().on_thread(true, move |archive| archive.extend_index(&view)).await;
         let has_more = matches!(extended, Ok(Ok(true) | Err(_)));
 
         // Throttle indexing by sleeping, but only while appends keep arriving.

@@ -37,7 +37,7 @@ use wire::event_store::client::{StreamIdentifier, Timestamp};
 
 use crate::convert;
 use crate::errors::{Error, answered, broken, deleted};
-use crate::files::{Job, Shelf};
+use crate::files::{EventFiles, Job};
 use crate::metrics::{Figures, Metric, Subscription};
 use crate::notifier::{Listener, Notifier};
 
@@ -60,7 +60,7 @@ pub(crate) fn requires_leader<T>(request: &tonic::Request<T>) -> bool {
 pub(crate) struct Reader {
     handle: Handle<AuthStore>,
     news: Notifier,
-    shelf: Shelf,
+    event_files: EventFiles,
     figures: Figures,
 }
 
@@ -218,8 +218,13 @@ fn decode_filter(given: read_req::FilterOptions) -> Result<(Option<Filter>, u64)
 }
 
 impl Reader {
-    pub(crate) fn new(handle: Handle<AuthStore>, news: Notifier, shelf: Shelf, figures: Figures) -> Reader {
-        Reader { handle, news, shelf, figures }
+    pub(crate) fn new(
+        handle: Handle<AuthStore>,
+        news: Notifier,
+        event_files: EventFiles,
+        figures: Figures,
+    ) -> Reader {
+        Reader { handle, news, event_files, figures }
     }
 
     /// Returns this node's wall-clock time, which determines the age of events.
@@ -228,8 +233,8 @@ impl Reader {
     }
 
     /// Returns the handle for reading event files.
-    pub(crate) fn shelf(&self) -> &Shelf {
-        &self.shelf
+    pub(crate) fn event_files(&self) -> &EventFiles {
+        &self.event_files
     }
 
     /// Returns a view of this node's state. With `is_fresh`, the view includes everything committed before
@@ -260,7 +265,7 @@ impl Reader {
         };
         let now = self.now();
         let mut job = PageJob { cursor, view, now };
-        let (items, is_last) = self.shelf.read(&mut job).await?;
+        let (items, is_last) = self.event_files.read(&mut job).await?;
         let end = if is_last { end } else { None };
         Ok(Read { items, is_last, cursor: job.cursor, now, end })
     }
@@ -268,7 +273,7 @@ impl Reader {
     /// Returns the position or revision of a source's last event, or `None` if the source is empty.
     pub(crate) async fn last_place(&self, view: &View, source: Source) -> Result<Option<u64>, Error> {
         let mut open = Open { request: Request::new(source, Begin::Start), view: view.clone() };
-        Ok(self.shelf.read(&mut open).await?.1)
+        Ok(self.event_files.read(&mut open).await?.1)
     }
 
     /// Rejects a subscription whose checkpoint is past the end of the stream. A client can hold such a
@@ -314,7 +319,7 @@ impl Reader {
             _ => None,
         };
         let mut open = Open { request, view };
-        let (opened, last) = self.shelf.read(&mut open).await?;
+        let (opened, last) = self.event_files.read(&mut open).await?;
         if let Some(checkpoint) = checkpoint
             && last < Some(checkpoint)
         {

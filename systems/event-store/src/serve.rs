@@ -40,7 +40,7 @@ use crate::backup;
 use crate::extension::Extension;
 use crate::features::Features;
 use crate::file_size::FileSize;
-use crate::files::Shelf;
+use crate::files::EventFiles;
 use crate::gossip::Members;
 use crate::groups::{self, Groups};
 use crate::incomplete::Incomplete;
@@ -246,7 +246,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, ServeError> 
     let address = plan.clients;
     let clients = node::listen(address).map_err(|source| ServeError::Listen { address, source })?;
     let news = Notifier::new();
-    let shelf = Shelf::new(&plan.data_dir);
+    let event_files = EventFiles::new(&plan.data_dir);
     let figures = Figures::default();
     let file_size = FileSize::new(plan.event_file_size);
     let access = LocalAccess::default();
@@ -254,7 +254,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, ServeError> 
     let clock = Arc::clone(&ahead.clock);
     let applied =
         Box::new(on_applied(news.clone(), figures.clone(), file_size.clone(), access.clone(), ahead));
-    let (counters, read) = (figures.clone(), shelf.clone());
+    let (counters, read) = (figures.clone(), event_files.clone());
     let more = Arc::new(move || counters.read(read.damaged()));
     let hooks = Hooks { applied, more: more.clone(), ..Hooks::default() };
     let urls = vec![plan.client_url.clone()];
@@ -272,9 +272,9 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, ServeError> 
     let largest = plan.max_append_size.saturating_mul(2).max(16 << 20);
     let sizes = (plan.max_append_size, file_size);
     let writer =
-        Writer::new(handle.clone(), sizes, shelf.clone(), figures.clone(), plan.bugs, access.clone());
+        Writer::new(handle.clone(), sizes, event_files.clone(), figures.clone(), plan.bugs, access.clone());
     let incomplete = writer.incomplete.clone();
-    let reader = Reader::new(handle.clone(), news.clone(), shelf.clone(), figures.clone());
+    let reader = Reader::new(handle.clone(), news.clone(), event_files.clone(), figures.clone());
     tokio::spawn(indexing::extend_index(reader.clone(), figures.clone()));
     let ids = Ids::of(plan.cluster.members.token());
     let redirect = Redirect::new(handle.clone(), ids.clone(), plan.tls.clone());
@@ -286,7 +286,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, ServeError> 
         news: news.clone(),
         figures: figures.clone(),
     }));
-    let node = projections::Node { handle: handle.clone(), news, shelf, writer, figures };
+    let node = projections::Node { handle: handle.clone(), news, event_files, writer, figures };
     let read_models = start_projections(node, reader.clone(), plan, codes)?;
     let extension = Extension {
         handle: handle.clone(),

@@ -11,7 +11,7 @@ use projections::{Codes, Registry};
 use replica::recover::Salvaged;
 use wal::{DirectoryDisk, Identity};
 
-use crate::files::Shelf;
+use crate::files::EventFiles;
 use crate::projections::StateFiles;
 
 /// Loads the store from a stopped node's data directory, including log entries that may not be committed.
@@ -40,10 +40,16 @@ pub(crate) fn check_directory(
     progress: impl FnMut(u64) -> bool,
 ) -> Result<String, Fault> {
     let store = salvage(directory)?;
-    let shelf = Shelf::new(directory);
+    let event_files = EventFiles::new(directory);
     let files = StateFiles::new(directory);
     // Limit a projection's state to a third of the memory. No server is running in this process, but the
     // check holds two copies of a state at a time.
     let registry = Registry::new(codes.clone()).with_max_memory(node::memory() / 3);
-    projections::verify::check(store.view(), shelf.archive(), &files, (registry, &BTreeMap::new()), progress)
+    projections::verify::check(
+        store.view(),
+        event_files.archive(),
+        &files,
+        (registry, &BTreeMap::new()),
+        progress,
+    )
 }

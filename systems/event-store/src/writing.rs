@@ -26,7 +26,7 @@ use crate::auth::{LocalAccess, typos};
 use crate::deletion_features::DeletionFeatures;
 use crate::errors::{Error, answered};
 use crate::file_size::FileSize;
-use crate::files::{Job, Shelf};
+use crate::files::{EventFiles, Job};
 use crate::incomplete::Incomplete;
 use crate::metrics::{Figures, Metric};
 use crate::projections::Outputs;
@@ -48,7 +48,7 @@ pub(crate) struct Writer {
     room: Arc<Semaphore>,
     /// Tracks the appends that have not reserved memory yet.
     pub(crate) incomplete: Incomplete,
-    shelf: Shelf,
+    event_files: EventFiles,
     figures: Figures,
     bugs: Bugs,
     /// Streams that clients cannot change.
@@ -81,7 +81,7 @@ impl Writer {
     pub(crate) fn new(
         handle: Handle<AuthStore>,
         (max, files): (usize, FileSize),
-        shelf: Shelf,
+        event_files: EventFiles,
         figures: Figures,
         bugs: Bugs,
         access: LocalAccess,
@@ -96,7 +96,7 @@ impl Writer {
             files,
             room,
             incomplete,
-            shelf,
+            event_files,
             figures,
             bugs,
             outputs,
@@ -334,7 +334,7 @@ impl Writer {
                 return Err(Error::Refused(rejection, expected));
             };
             let mut look = FindEarlierAttempt { view, write, since };
-            if let Some((revision, position)) = self.shelf.read(&mut look).await? {
+            if let Some((revision, position)) = self.event_files.read(&mut look).await? {
                 return Ok((Some(revision), position));
             }
         }

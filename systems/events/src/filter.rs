@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn streams_are_chosen_by_prefix() {
         let prefixes =
-            |texts: [&'static str; 2]| Filter::prefixes(Field::Stream, texts.map(Bytes::from).into());
+            |strings: [&'static str; 2]| Filter::prefixes(Field::Stream, strings.map(Bytes::from).into());
         assert!(
             prefixes(["x", "orders-"]).wants(&of_type("x")) && !prefixes(["x", "y"]).wants(&of_type("x"))
         );

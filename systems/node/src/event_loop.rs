@@ -165,8 +165,8 @@ impl<M: Machine> EventLoop<M> {
             let event = match request {
                 Request::Peer(envelope) => Event::Peer(envelope),
                 Request::Call(call, caller) => Event::Call(self.callers.add(caller), call),
-                Request::Inspect(look) => {
-                    look(self.replica.machine());
+                Request::Inspect(inspect) => {
+                    inspect(self.replica.machine());
                     continue;
                 }
                 Request::Reclaim(amount, caller) => {

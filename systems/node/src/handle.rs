@@ -158,11 +158,17 @@ impl<M: StateMachine> Handle<M> {
         self.call(Call::Stale(query), CallOutcome::Failed(Failed::Halted)).await
     }
 
-    /// Runs `look` on this node's local state. `look` must not block. Waits while the queue is full, and
-    /// returns `None` if the node has stopped.
-    pub async fn inspect<T: Send + 'static>(&self, look: impl FnOnce(&M) -> T + Send + 'static) -> Option<T> {
+    /// Runs `inspect` on this node's local state. `inspect` must not block. Waits while the queue is full,
+    /// and returns `None` if the node has stopped.
+    pub async fn inspect<T: Send + 'static>(
+        &self,
+        inspect: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Option<T> {
         let (reply, response) = oneshot::channel();
-        self.queue.send(Request::Inspect(Box::new(|machine| drop(reply.send(look(machine)))))).await.ok()?;
+        self.queue
+            .send(Request::Inspect(Box::new(|machine| drop(reply.send(inspect(machine))))))
+            .await
+            .ok()?;
         response.await.ok()
     }
 

@@ -41,7 +41,8 @@ mod tests {
 
     #[test]
     fn internal_names_must_be_asked_for() {
-        let all = |texts: &[&str]| texts.iter().map(|text| Pattern::parse(text).unwrap()).collect::<Vec<_>>();
+        let all =
+            |strings: &[&str]| strings.iter().map(|text| Pattern::parse(text).unwrap()).collect::<Vec<_>>();
         assert!(is_selected(&[], b"orders") && !is_selected(&[], b"$projections"));
         assert!(is_selected(&all(&["*"]), b"orders") && !is_selected(&all(&["*"]), b"$projections"));
         assert!(is_selected(&all(&["$*"]), b"$projections") && !is_selected(&all(&["$*"]), b"orders"));

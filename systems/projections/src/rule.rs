@@ -121,18 +121,18 @@ impl From<OneOrMany> for Vec<String> {
     fn from(given: OneOrMany) -> Vec<String> {
         match given {
             OneOrMany::One(text) => vec![text],
-            OneOrMany::Many(texts) => texts,
+            OneOrMany::Many(strings) => strings,
         }
     }
 }
 
 fn patterns(given: Option<OneOrMany>) -> Result<Vec<Pattern>, String> {
     let Some(given) = given else { return Ok(Vec::new()) };
-    let texts = Vec::from(given);
-    if texts.is_empty() {
+    let strings = Vec::from(given);
+    if strings.is_empty() {
         return Err("an empty list of types or streams selects nothing".to_owned());
     }
-    texts.iter().map(|text| Pattern::parse(text)).collect()
+    strings.iter().map(|text| Pattern::parse(text)).collect()
 }
 
 /// A byte range in the TOML document, and the error message for it.

@@ -47,7 +47,8 @@ impl Leader {
 
     /// Returns the followers that the leader has heard from since the last call.
     pub(crate) fn present_since_last_check(&mut self) -> BTreeSet<NodeId> {
-        let heard = self.followers.iter_mut().filter_map(|(node, progress)| progress.look().then_some(*node));
+        let heard =
+            self.followers.iter_mut().filter_map(|(node, progress)| progress.start_period().then_some(*node));
         heard.collect()
     }
 

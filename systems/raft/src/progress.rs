@@ -72,7 +72,7 @@ impl Progress {
     }
 
     /// Starts a new check-quorum period. Returns true if the follower was present in the previous period.
-    pub(crate) fn look(&mut self) -> bool {
+    pub(crate) fn start_period(&mut self) -> bool {
         self.present = (false, self.present.0);
         self.present.1
     }
@@ -228,11 +228,11 @@ mod tests {
     fn new_follower_is_present_but_not_heard() {
         let mut follower = Progress::new(Index(0));
         assert!(follower.present() && !follower.heard_lately());
-        assert!(follower.look(), "it had no time to answer");
-        assert!(!follower.look() && !follower.present());
+        assert!(follower.start_period(), "it had no time to answer");
+        assert!(!follower.start_period() && !follower.present());
         follower.seen();
-        assert!(follower.look() && follower.heard_lately());
-        assert!(!follower.look() && !follower.heard_lately());
+        assert!(follower.start_period() && follower.heard_lately());
+        assert!(!follower.start_period() && !follower.heard_lately());
     }
 
     #[test]
@@ -254,9 +254,9 @@ mod tests {
     #[test]
     fn present_for_two_periods_after_a_message() {
         let mut follower = Progress::new(Index(0));
-        assert!(follower.look(), "a new follower has time to answer");
+        assert!(follower.start_period(), "a new follower has time to answer");
         assert!(follower.present());
-        assert!(!follower.look());
+        assert!(!follower.start_period());
         assert!(!follower.present());
         follower.seen();
         assert!(follower.present());

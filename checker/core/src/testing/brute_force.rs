@@ -254,9 +254,9 @@ pub(crate) fn without_stall(check: impl Fn() -> Verdict) -> Verdict {
     check()
 }
 
-/// Returns the number of test cases: `at_night` in nightly CI, and an eighth of that otherwise.
-pub(crate) fn cases(at_night: u32) -> u32 {
-    if std::env::var_os("HARNESS_NIGHT").is_some() { at_night } else { at_night / 8 }
+/// Returns the number of test cases: `nightly` in nightly CI, and an eighth of that otherwise.
+pub(crate) fn cases(nightly: u32) -> u32 {
+    if std::env::var_os("HARNESS_NIGHT").is_some() { nightly } else { nightly / 8 }
 }
 
 /// Creates a runner for at least `cases` cases. `PROPTEST_CASES` can raise the number.
@@ -303,8 +303,8 @@ fn default_engine_agrees_with_brute_force() {
     agrees(Setup::default(), 12_000);
 }
 
-fn agrees(setup: Setup, cases_at_night: u32) {
-    let cases = cases(cases_at_night);
+fn agrees(setup: Setup, nightly_cases: u32) {
+    let cases = cases(nightly_cases);
     let seen = std::cell::Cell::new((0, 0));
     let outcome = runner(cases).run(&histories(Values::Few), |history| {
         let (valid, invalid) = seen.get();

@@ -93,10 +93,10 @@ fn failed_cas_is_a_mismatch_unless_it_names_another_cause() {
 fn edn_tags_strings_and_index_gaps_are_accepted() {
     let tagged = "#jepsen.history.Op{:index 4, :time 70, :type :invoke, :process 1, :f :write, :value 1}
         #jepsen.history.Op {:index 9, :time 60, :type :ok, :process 1, :f :write, :value 1, :extra #{{:a [()]}}}";
-    let texts = r#"{"time" 70 "type" "invoke" "process" 1 "f" "write" "value" 1}
+    let strings = r#"{"time" 70 "type" "invoke" "process" 1 "f" "write" "value" 1}
         {"time" 90 "type" "ok" "process" 1 "f" "write" "value" 1} {"type" "info" "process" "nemesis" "f" "stop"}"#;
     // An op keeps the index that it has in the file.
-    for (text, lines, end, indexes) in [(tagged, 10, 70, (4, 9)), (texts, 3, 90, (0, 1))] {
+    for (text, lines, end, indexes) in [(tagged, 10, 70, (4, 9)), (strings, 3, 90, (0, 1))] {
         let history = read::<Plain>(text).unwrap();
         assert_eq!(ops(&history), [json!([1, null, "write", 1, { "ok": 1 }])], "{text}");
         assert_eq!(history.lines, lines);

@@ -32,7 +32,7 @@ pub(crate) fn watch<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     lines: impl Iterator<Item = Result<Line<O, O::Ret>, ReadError>>,
     memory: usize,
-    mut look: impl FnMut(&Line<O, O::Ret>),
+    mut inspect: impl FnMut(&Line<O, O::Ret>),
 ) -> Result<Watched<O>, ReadError> {
     let pending = std::cell::RefCell::new(Pending::default());
     let mut broken = None;
@@ -43,7 +43,7 @@ pub(crate) fn watch<O: Operation>(
         Ok(line) => {
             ops += usize::from(matches!(line, Line::Client(Observation { kind: Kind::Invoke(_), .. })));
             excerpt.push(&line);
-            look(&line);
+            inspect(&line);
             let index = match &line {
                 Line::Client(seen) => seen.index,
                 Line::Nemesis(op) => op.index,

@@ -7,7 +7,7 @@
 use std::ffi::OsString;
 
 use clap::Command;
-use runner::systems::{self, catalogue};
+use runner::systems::{self, catalog};
 
 use super::Harness;
 use crate::args::help::COMMANDS_WITH_SYSTEM;
@@ -47,7 +47,7 @@ fn position_of_system(command: &Command, words: &[String]) -> Option<usize> {
 }
 
 fn is_system(word: &str) -> bool {
-    systems::is_file(word) || word.contains("://") || catalogue::names().iter().any(|name| name == word)
+    systems::is_file(word) || word.contains("://") || catalog::names().iter().any(|name| name == word)
 }
 
 /// True if this word is a flag whose value is the next word.

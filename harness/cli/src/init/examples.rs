@@ -2,7 +2,7 @@
 //!
 //! To add one, write its files in `docs/examples` and an entry here.
 
-use runner::systems::catalogue::PYTHON_PACKAGE;
+use runner::systems::catalog::PYTHON_PACKAGE;
 
 /// An example's files and the commands that run it.
 pub(super) struct Example {

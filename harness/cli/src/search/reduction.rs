@@ -214,8 +214,8 @@ impl Reduction {
         let (Some(after), Some(finding)) = (&self.after, self.finding()) else { return };
         example.directory = Some(recorded_path(&after.directory));
         example.reduced_run = after.outcome.directory.as_deref().map(recorded_path);
-        example.minimized = self.has_failed_again();
-        if example.minimized {
+        example.is_reduced = self.has_failed_again();
+        if example.is_reduced {
             example.ops = after.outcome.ops;
             example.faults = after.size.faults;
             example.steps.clone_from(&after.steps);

@@ -301,9 +301,9 @@ impl<'a> Search<'a> {
         // original run.
         let skips_after_interrupt = is_interrupted() || series.is_part();
         for (number, (signature, group)) in numbered {
-            let Example { seed, directory, minimized, reduced_run, .. } = group.smallest;
+            let Example { seed, directory, is_reduced, reduced_run, .. } = group.smallest;
             let Some(directory) = directory else { continue };
-            if minimized || reduced_run.is_some() || (skips_after_interrupt && is_interrupted()) {
+            if is_reduced || reduced_run.is_some() || (skips_after_interrupt && is_interrupted()) {
                 continue;
             }
 

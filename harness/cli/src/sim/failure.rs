@@ -220,7 +220,7 @@ impl SavedFailure {
             example.sentence = shrunk.recorded.result.outcome.to_string();
             example.ops = shrunk.ops as u64;
             example.faults = shrunk.faults as u64;
-            example.minimized = true;
+            example.is_reduced = true;
             example.evidence = self.steps.join("\n");
             example.steps.clone_from(&self.steps);
         }

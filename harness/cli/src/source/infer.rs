@@ -5,7 +5,7 @@
 //! lists, and a counter if they return single values.
 
 use checker::{kv, log};
-use history::{Glimpse, Invocation, Operation, Txn, Unreadable, meant_by, printable};
+use history::{Invocation, Operation, Txn, Unreadable, WorkloadHints, meant_by, printable};
 use itertools::Itertools as _;
 use serde_json::Value;
 use workload::registry::{self, Entry};
@@ -58,7 +58,7 @@ fn workload_with_op(f: &str) -> Option<&'static Entry> {
 }
 
 /// True if the line's value is a list of transaction steps, such as `[["r", 1, 2]]`.
-fn has_steps(line: Glimpse<'_>) -> bool {
+fn has_steps(line: WorkloadHints<'_>) -> bool {
     // In JSON, the steps may be wrapped in a `[key, steps]` pair, so try both forms.
     let is_steps = |value: &Value| {
         value[0].is_array()
@@ -70,7 +70,7 @@ fn has_steps(line: Glimpse<'_>) -> bool {
 impl Inference {
     /// Processes a line. Returns true if no more lines are needed, because the model is identified or the op
     /// is unknown.
-    pub(crate) fn observe(&mut self, line: Glimpse<'_>) -> bool {
+    pub(crate) fn observe(&mut self, line: WorkloadHints<'_>) -> bool {
         let workload = |name| Some(Model::workload(name));
         // Some workloads wrap their own ops in a `txn`. Classify such a transaction by the name of its first
         // step.
@@ -187,7 +187,7 @@ mod tests {
         let mut inference = Inference::default();
         let _ = lines
             .iter()
-            .any(|(f, value)| inference.observe(Glimpse { f, value, answered: true, result: None }));
+            .any(|(f, value)| inference.observe(WorkloadHints { f, value, answered: true, result: None }));
         inference.model()
     }
 

@@ -29,13 +29,12 @@ pub(crate) struct Verification {
 
 /// Merges the syncs of several fixes into one list without duplicates. Returns `None` if no fix adds a sync.
 pub(crate) fn combine<'a>(
-    remedies: impl Iterator<Item = &'a SuggestedFix>,
+    fixes: impl Iterator<Item = &'a SuggestedFix>,
     recording: &Recording,
     explorer: &Explorer<'_>,
     max_states: usize,
 ) -> Result<Option<CombinedSyncs>, CliError> {
-    let lists: Vec<&[AddedSync]> =
-        remedies.map(SuggestedFix::syncs).filter(|syncs| !syncs.is_empty()).collect();
+    let lists: Vec<&[AddedSync]> = fixes.map(SuggestedFix::syncs).filter(|syncs| !syncs.is_empty()).collect();
     if lists.is_empty() {
         return Ok(None);
     }

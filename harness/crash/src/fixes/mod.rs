@@ -78,7 +78,7 @@ pub(crate) fn find(
         lost_ops.iter().any(|number| recording.steps[position(*number)].action == Action::Store);
     Ok(match search.sync_everything()? {
         SuggestedFix::NoSync if loses_stores => SuggestedFix::HiddenByMapping,
-        remedy => remedy,
+        fix => fix,
     })
 }
 

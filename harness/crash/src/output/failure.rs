@@ -32,7 +32,8 @@ pub(super) struct FailureReport {
     pub(super) lost: Vec<String>,
     /// The syncs that prevent this failure. Empty if none were found.
     missing_syncs: Vec<MissingSync>,
-    remedy: Option<String>,
+    #[serde(rename = "remedy")]
+    fix: Option<String>,
     /// The number of an earlier failure with the same cause. Only the check's message differs.
     pub(super) same_as: Option<usize>,
     #[serde(rename = "folder", serialize_with = "lossy_path")]
@@ -105,15 +106,15 @@ impl FailureReport {
             after_op: point.ops,
             lost_ops: outcome.lost_ops.iter().copied().collect(),
             lost: outcome.lost_names.iter().cloned().chain(lost_data).collect(),
-            missing_syncs: finding.remedy.syncs().iter().map(MissingSync::new).collect(),
-            remedy: describe_fix(&finding.remedy),
+            missing_syncs: finding.fix.syncs().iter().map(MissingSync::new).collect(),
+            fix: describe_fix(&finding.fix),
             same_as: None,
             directory,
             check_again: settings.case.check.replace(DATA, &data).replace(OUTPUT, &output),
             number,
             title: check_failure.summary(),
             explanation: explain(&recorded.recording.steps, &finding.example),
-            trace: Trace::new(recorded, &finding.example, finding.remedy.syncs()),
+            trace: Trace::new(recorded, &finding.example, finding.fix.syncs()),
         }
     }
 
@@ -129,7 +130,7 @@ impl FailureReport {
     /// Returns advice for fixing this failure. Returns `None` if it has missing syncs, which the report lists
     /// separately.
     pub(super) fn advice(&self) -> Option<&str> {
-        if self.missing_syncs.is_empty() { self.remedy.as_deref() } else { None }
+        if self.missing_syncs.is_empty() { self.fix.as_deref() } else { None }
     }
 
     /// Describes the check's failure, as in `the check fails: the file is damaged`.

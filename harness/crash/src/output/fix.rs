@@ -54,8 +54,8 @@ fn describe_ops(sync: &AddedSync) -> String {
 
 /// Describes the fix for one kind of failure. Returns `None` if the search for a fix was skipped or
 /// interrupted.
-pub(super) fn describe_fix(remedy: &SuggestedFix) -> Option<String> {
-    let advice = match remedy {
+pub(super) fn describe_fix(fix: &SuggestedFix) -> Option<String> {
+    let advice = match fix {
         SuggestedFix::Syncs { syncs, is_complete } => {
             let describe = |sync: &AddedSync| format!("{} after {}", sync.description, describe_ops(sync));
             let mut parts = syncs.iter().map(describe).join(", and ");

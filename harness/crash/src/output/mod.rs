@@ -55,7 +55,7 @@ pub(crate) struct Finding {
     /// True if the check failed again when it was repeated alone. False if it passed, or was killed or
     /// skipped.
     pub(crate) is_certain: bool,
-    pub(crate) remedy: SuggestedFix,
+    pub(crate) fix: SuggestedFix,
 }
 
 /// The results of a run: the common [`RunRecord`], and the details specific to `harness crash`.

@@ -30,7 +30,7 @@ pub(crate) struct Record {
     /// Why the run ended.
     pub(crate) ending: Ending,
     /// Protocol errors that did not end the run.
-    pub(crate) complaints: Vec<Complaint>,
+    pub(crate) protocol_errors: Vec<ProtocolError>,
     /// Describes the kind of op or the node that never recovered after the last fault, if any.
     pub(crate) outage: Option<String>,
     pub(crate) error_codes: ErrorCodes,
@@ -94,7 +94,7 @@ impl Finding {
 
 /// All occurrences of one kind of protocol error in messages to clients or services.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Complaint {
+pub(crate) struct ProtocolError {
     /// The name of the violated rule.
     pub(crate) rule: &'static str,
     /// A description of the first occurrence.

@@ -37,8 +37,9 @@ impl Trials<'_> {
         let is_required = self.test.settings.needs_progress && !case.settings.needs_progress;
         // Treat a malformed message or a dead thread as minor, because a stall may affect far more ops.
         let is_minor = |finding: &Finding| {
-            let mut complaints = run.record.complaints.iter();
-            finding.rule == "dead-thread" || complaints.any(|complaint| complaint.rule == finding.rule)
+            let mut protocol_errors = run.record.protocol_errors.iter();
+            finding.rule == "dead-thread"
+                || protocol_errors.any(|protocol_error| protocol_error.rule == finding.rule)
         };
         let is_worst = run.results.findings().all(is_minor) && run.record.ending == Ending::Complete;
         is_required && is_worst && case.script.ops.is_none() && run.results.stall.is_some()

@@ -55,7 +55,7 @@ impl Saved {
             example.sentence.clone_from(reason);
             example.synopsis = Some(self.report.synopsis());
             example.reduction = Some(sentence.clone());
-            example.minimized = true;
+            example.is_reduced = true;
         }
     }
 

@@ -15,32 +15,32 @@ pub struct Explorer(pub RaftModel);
 
 /// A state and its description.
 #[derive(Clone)]
-pub struct Described {
+pub struct DescribedState {
     state: State,
     lines: Vec<String>,
 }
 
-impl PartialEq for Described {
-    fn eq(&self, other: &Described) -> bool {
+impl PartialEq for DescribedState {
+    fn eq(&self, other: &DescribedState) -> bool {
         self.state == other.state
     }
 }
 
-impl Hash for Described {
+impl Hash for DescribedState {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.state.hash(hasher);
     }
 }
 
-impl fmt::Debug for Described {
+impl fmt::Debug for DescribedState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.lines.join("\n"))
     }
 }
 
 impl Explorer {
-    fn describe(&self, state: State) -> Described {
-        Described { lines: self.0.describe_state(&state), state }
+    fn describe(&self, state: State) -> DescribedState {
+        DescribedState { lines: self.0.describe_state(&state), state }
     }
 
     /// Serves the explorer at `address` until the program ends.
@@ -54,18 +54,18 @@ impl Explorer {
 }
 
 impl Model for Explorer {
-    type State = Described;
+    type State = DescribedState;
     type Action = Move;
 
-    fn init_states(&self) -> Vec<Described> {
+    fn init_states(&self) -> Vec<DescribedState> {
         self.0.init_states().into_iter().map(|state| self.describe(state)).collect()
     }
 
-    fn actions(&self, described: &Described, moves: &mut Vec<Move>) {
+    fn actions(&self, described: &DescribedState, moves: &mut Vec<Move>) {
         self.0.actions(&described.state, moves);
     }
 
-    fn next_state(&self, described: &Described, step: Move) -> Option<Described> {
+    fn next_state(&self, described: &DescribedState, step: Move) -> Option<DescribedState> {
         self.0.next_state(&described.state, step).map(|state| self.describe(state))
     }
 
@@ -75,7 +75,7 @@ impl Model for Explorer {
 
     fn properties(&self) -> Vec<Property<Explorer>> {
         vec![
-            Property::always(super::NOTHING_WRONG, |_, described: &Described| {
+            Property::always(super::NOTHING_WRONG, |_, described: &DescribedState| {
                 described.state.failure.is_none()
             }),
             Property::sometimes("a leader", |model: &Explorer, _| model.0.has_reached(Milestone::Leader)),

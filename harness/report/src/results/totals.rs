@@ -118,7 +118,8 @@ pub struct Example {
     /// Its number of faults.
     pub faults: u64,
     /// True if the run was reduced.
-    pub minimized: bool,
+    #[serde(rename = "minimized")]
+    pub is_reduced: bool,
     /// The ops and faults that demonstrate the finding, as text.
     pub evidence: String,
     /// The command that repeats the run.

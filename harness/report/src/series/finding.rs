@@ -37,10 +37,10 @@ impl GroupedFinding<'_> {
     /// Returns a sentence about the result of reducing. For files from earlier releases, it only gives the
     /// final size.
     pub(super) fn reduction(&self) -> Option<String> {
-        let Example { reduction, minimized, ops, faults, .. } = self.example();
+        let Example { reduction, is_reduced, ops, faults, .. } = self.example();
         let size =
             || format!("The reduced run has {} and {}.", count(*ops, "operation"), count(*faults, "fault"));
-        reduction.clone().or_else(|| minimized.then(size))
+        reduction.clone().or_else(|| is_reduced.then(size))
     }
 
     /// The HTML report of the example, which shows the reduced run if there is one.

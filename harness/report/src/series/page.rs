@@ -91,7 +91,7 @@ fn card(verdict: RunVerdict, synopsis: &Synopsis, headline: &str, details: &Html
 /// Renders a finding's reduced case, links to its files, and the command that repeats it.
 fn describe(summary: &Summary, finding: &GroupedFinding<'_>, page: &Path) -> Html {
     let example = finding.example();
-    let run = if example.minimized { "Report of the reduced run" } else { "Report of the run" };
+    let run = if example.is_reduced { "Report of the reduced run" } else { "Report of the run" };
     let reports = [(run, finding.run_report()), ("Bug report", finding.bug_report())];
     let files = OTHER_FILES.map(|name| (name, file_of(example, name)));
     let links = reports.into_iter().chain(files).filter_map(|(label, file)| link(label, &file?, page));

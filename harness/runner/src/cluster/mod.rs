@@ -218,7 +218,7 @@ impl Cluster {
 
     /// If the system keeps its data only in memory and several nodes went down together, returns a message
     /// that explains why data loss is allowed.
-    pub(crate) fn excuse(&self, ended: &Nodes) -> Option<String> {
+    pub(crate) fn exemption(&self, ended: &Nodes) -> Option<String> {
         in_memory_exemption(&self.system.spec().name, ended).filter(|_| self.loses_data())
     }
 
@@ -450,8 +450,8 @@ fn unknown(node: NodeId) -> io::Error {
 /// single node, whose crash the system must survive.
 fn in_memory_exemption(system: &str, ended: &Nodes) -> Option<String> {
     let nodes = ended.iter().join(" ");
-    let excuse = format!("{nodes} went down at the same time, and {system} keeps its data only in memory");
-    (ended.len() > 1).then_some(excuse)
+    let exemption = format!("{nodes} went down at the same time, and {system} keeps its data only in memory");
+    (ended.len() > 1).then_some(exemption)
 }
 
 #[cfg(test)]
@@ -461,7 +461,7 @@ mod tests {
     #[test]
     fn data_loss_is_allowed_only_if_several_nodes_crash() {
         assert_eq!(in_memory_exemption("cache", &[NodeId(1)].into()), None);
-        let excuse = in_memory_exemption("cache", &[NodeId(1), NodeId(3)].into()).unwrap();
-        assert!(excuse.starts_with("n1 n3 went down at the same time"), "{excuse}");
+        let exemption = in_memory_exemption("cache", &[NodeId(1), NodeId(3)].into()).unwrap();
+        assert!(exemption.starts_with("n1 n3 went down at the same time"), "{exemption}");
     }
 }

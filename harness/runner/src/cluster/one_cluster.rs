@@ -68,7 +68,8 @@ impl Cluster {
         let (responses, marker, relation) = loop {
             let requests = servers.iter().map(|address| (check.client.identify)(&check.login, *address));
             let responses = join_all(requests).await;
-            let marker = if have_one_id(&responses) { Marker::Undecided } else { marker_key.look().await };
+            let marker =
+                if have_one_id(&responses) { Marker::Undecided } else { marker_key.write_and_read().await };
             let relation = relation(&responses, marker, check.is_guessed);
             let may_change = are_unrelated(&responses) || responses.iter().any(Result::is_err);
             let limit = match relation {
@@ -154,7 +155,7 @@ impl MarkerKey<'_> {
     }
 
     /// Writes the key unless it was already written, and reads it at the other servers.
-    async fn look(&mut self) -> Marker {
+    async fn write_and_read(&mut self) -> Marker {
         // Try each server, because replicas reject writes.
         for server in 0..self.servers.len() {
             if self.writer.is_none() && self.send(server, MarkerRequest::Write).await.is_some() {

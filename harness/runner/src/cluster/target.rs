@@ -58,7 +58,8 @@ impl Target for Cluster {
         for node in nodes {
             if let Some(mut process) = self.take(*node)? {
                 let may_wait_for_disk = self.mounted.get(*node).is_some();
-                let earlier = if may_wait_for_disk { process.strike_at_once()? } else { process.strike()? };
+                let earlier =
+                    if may_wait_for_disk { process.strike_immediately()? } else { process.strike()? };
                 killing.push((*node, process, earlier));
             }
         }

@@ -13,7 +13,7 @@ use super::error::ContainerError;
 use super::health::HealthTiming;
 use super::project::Project;
 use super::service::{HealthCheck, Service};
-use super::yaml::{entries, texts};
+use super::yaml::{entries, strings};
 
 /// The repository of all images that the harness builds.
 const BUILD_REPOSITORY: &str = "harness-build";
@@ -55,16 +55,16 @@ impl Image {
         Ok(Some(Image {
             name: name.to_owned(),
             id: image["Id"].as_str().unwrap_or_default().to_owned(),
-            entrypoint: texts(&config["Entrypoint"]),
-            command: texts(&config["Cmd"]),
-            health_check: HealthCheck::from_test(&texts(&config["Healthcheck"]["Test"])),
+            entrypoint: strings(&config["Entrypoint"]),
+            command: strings(&config["Cmd"]),
+            health_check: HealthCheck::from_test(&strings(&config["Healthcheck"]["Test"])),
             health_timing: HealthTiming::from_image(&config["Healthcheck"]),
-            environment: texts(&config["Env"]),
+            environment: strings(&config["Env"]),
             working_directory: config["WorkingDir"].as_str().unwrap_or_default().to_owned(),
             volumes: entries(&config["Volumes"])
                 .map(|(path, _)| path.trim_end_matches('/').to_owned())
                 .collect(),
-            layers: texts(&image["RootFS"]["Layers"]),
+            layers: strings(&image["RootFS"]["Layers"]),
         }))
     }
 

@@ -6,7 +6,7 @@
 use serde_json::{Map, Value, json};
 
 use super::error::{ContainerError, Reject};
-use super::yaml::{entries, texts};
+use super::yaml::{entries, strings};
 
 /// These keys only affect the inside of a container, and are passed on unchanged.
 const KEPT: &str = "cap_drop command cpu_count cpu_percent cpu_period cpu_quota cpu_shares cpus cpuset entrypoint \
@@ -68,10 +68,10 @@ pub(super) fn kept(
     }
     let is_safe = |name: &String| lists(SAFE_CAPABILITIES, name.to_uppercase().trim_start_matches("CAP_"));
     let (capabilities, unsafe_capabilities): (Vec<_>, Vec<_>) =
-        texts(&service["cap_add"]).into_iter().partition(is_safe);
+        strings(&service["cap_add"]).into_iter().partition(is_safe);
     dropped.extend(unsafe_capabilities.iter().map(|name| format!("cap_add: {name}")));
     kept.insert("cap_add".to_owned(), capabilities.into());
-    let (restrictions, exemptions): (Vec<_>, Vec<_>) = texts(&service["security_opt"])
+    let (restrictions, exemptions): (Vec<_>, Vec<_>) = strings(&service["security_opt"])
         .into_iter()
         .partition(|option| option.starts_with("no-new-privileges"));
     dropped.extend(exemptions.iter().map(|option| format!("security_opt: {option}")));

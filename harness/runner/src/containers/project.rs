@@ -18,7 +18,7 @@ use super::mounts::{self, Source};
 use super::secrets;
 use super::service::{Condition, Service};
 use super::variables::ComposeVariables;
-use super::yaml::{self, entries, text, texts};
+use super::yaml::{self, entries, strings, text};
 
 const TOP_LEVEL_KEYS: [&str; 7] =
     ["configs", "name", "networks", "secrets", "services", "version", "volumes"];
@@ -104,7 +104,7 @@ impl Project {
         project.variables = ComposeVariables::read(&project.files, &project.services);
         let is_used = |profile: &str| {
             entries(&config["services"])
-                .any(|(_, service)| texts(&service["profiles"]).iter().any(|own| own == profile))
+                .any(|(_, service)| strings(&service["profiles"]).iter().any(|own| own == profile))
         };
         if let Some(profile) = source.profiles.iter().find(|profile| *profile != "*" && !is_used(profile)) {
             project.warnings.push(format!("no service has the profile `{profile}`"));
@@ -278,7 +278,7 @@ fn override_file(main: &Path) -> Option<PathBuf> {
 /// True if the service is enabled by the active profiles. Only the output of Compose v1, which has no project
 /// name, needs this filter. Later versions omit disabled services.
 fn is_enabled(service: &Value, config: &Value, active: &[String]) -> bool {
-    let profiles = texts(&service["profiles"]);
+    let profiles = strings(&service["profiles"]);
     config["name"].is_string()
         || profiles.is_empty()
         || active.iter().any(|one| one == "*" || profiles.contains(one))

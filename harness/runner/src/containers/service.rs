@@ -14,7 +14,7 @@ use super::exec::Exec;
 use super::health::HealthTiming;
 use super::keys;
 use super::mounts::{self, Mount, Source};
-use super::yaml::{entries, text, texts};
+use super::yaml::{entries, strings, text};
 
 /// A service of a Compose project.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ impl Service {
             .or_else(|error| reject(error).map(|()| Vec::new()))?;
 
         let networks = || entries(&service["networks"]).map(|(_, network)| network);
-        let mut aliases: Vec<String> = networks().flat_map(|network| texts(&network["aliases"])).collect();
+        let mut aliases: Vec<String> = networks().flat_map(|network| strings(&network["aliases"])).collect();
         aliases.extend(text(&service["container_name"]));
         let static_addresses: Vec<Ipv4Addr> =
             networks().filter_map(|network| network["ipv4_address"].as_str()?.parse().ok()).collect();
@@ -107,7 +107,7 @@ impl Service {
             reject(ContainerError::key(name, "ipv4_address", "can't be shared by several replicas"))?;
         }
 
-        let links: Vec<(String, String)> = texts(&service["links"])
+        let links: Vec<(String, String)> = strings(&service["links"])
             .iter()
             .map(|link| link.split_once(':').unwrap_or((link, link)))
             .map(|(service, alias)| (service.to_owned(), alias.to_owned()))
@@ -193,7 +193,7 @@ impl HealthCheck {
         match &section["test"] {
             _ if section["disable"] == true => HealthCheck::Disabled,
             Value::String(script) => HealthCheck::from_test(&["CMD-SHELL".to_owned(), script.clone()]),
-            test => HealthCheck::from_test(&texts(test)),
+            test => HealthCheck::from_test(&strings(test)),
         }
     }
 
@@ -227,7 +227,7 @@ fn secret_values(mounts: &[Mount]) -> Vec<String> {
 }
 
 fn words(command: &Value) -> Vec<String> {
-    command.as_str().map_or_else(|| texts(command), |line| shlex::split(line).unwrap_or_default())
+    command.as_str().map_or_else(|| strings(command), |line| shlex::split(line).unwrap_or_default())
 }
 
 fn condition(entry: &Value) -> Condition {
@@ -268,7 +268,7 @@ fn restart_policy(service: &Value) -> RestartPolicy {
 /// Converts `extra_hosts` to `name:address` entries. Drops `host-gateway` entries, because containers can't
 /// reach the host.
 fn extra_hosts(hosts: &Value) -> Vec<String> {
-    let of_list = texts(hosts).into_iter().map(|entry| entry.replacen('=', ":", 1));
+    let of_list = strings(hosts).into_iter().map(|entry| entry.replacen('=', ":", 1));
     let of_mapping = entries(hosts).filter_map(|(name, address)| Some(format!("{name}:{}", text(address)?)));
     of_list.chain(of_mapping).filter(|entry| !entry.ends_with(":host-gateway")).collect()
 }

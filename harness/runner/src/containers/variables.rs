@@ -149,7 +149,7 @@ fn references(text: &str) -> Vec<String> {
 fn passed_through(entries: &Value) -> Vec<String> {
     let of_mapping =
         yaml::entries(entries).filter(|(_, value)| value.is_null()).map(|(name, _)| name.clone());
-    of_mapping.chain(yaml::texts(entries).into_iter().filter(|entry| !entry.contains('='))).collect()
+    of_mapping.chain(yaml::strings(entries).into_iter().filter(|entry| !entry.contains('='))).collect()
 }
 
 fn is_name(name: &str) -> bool {

@@ -35,7 +35,7 @@ pub(super) fn text(value: &Value) -> Option<String> {
 }
 
 /// Returns the strings in a list.
-pub(super) fn texts(list: &Value) -> Vec<String> {
+pub(super) fn strings(list: &Value) -> Vec<String> {
     list.as_array().into_iter().flatten().filter_map(text).collect()
 }
 

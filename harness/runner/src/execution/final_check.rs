@@ -50,7 +50,7 @@ impl FinalCheck {
         let unproven = if omitted.is_some() { None } else { unproven(&subject.history().untyped()) };
 
         let began = Instant::now();
-        let mut is_excused = may_lose_from.is_some();
+        let mut is_exempt = may_lose_from.is_some();
         let mut all_fates = None;
         let mut first_caveat = None;
         let mut checks = Vec::new();
@@ -66,7 +66,7 @@ impl FinalCheck {
                 let before = subject.assess(checker, Some(from), &budget);
                 if matches!(before.verdict, Verdict::Invalid { .. }) {
                     assessment = before;
-                    is_excused = false;
+                    is_exempt = false;
                 }
             }
             violated.push(matches!(assessment.verdict, Verdict::Invalid { .. }).then(|| assessment.clone()));
@@ -93,7 +93,7 @@ impl FinalCheck {
         let history = subject.into_history();
         let checked = Checked {
             checks,
-            is_excused,
+            is_exempt,
             took,
             found_online,
             unproven,
@@ -115,7 +115,7 @@ pub(crate) struct Checked {
     pub(crate) checks: Vec<Check>,
     /// True if the system was allowed to lose data after some point in the history, and no violation occurred
     /// before that point. Any later violation may then be due to the permitted data loss.
-    pub(crate) is_excused: bool,
+    pub(crate) is_exempt: bool,
     /// The time that the checkers took.
     pub(crate) took: Duration,
     /// The violation that was found during the run, if any.

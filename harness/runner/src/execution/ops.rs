@@ -541,13 +541,13 @@ mod tests {
                     }));
                 }
             }
-            let Checked { checks, is_excused, .. } = Box::new(ops).check(
+            let Checked { checks, is_exempt, .. } = Box::new(ops).check(
                 OnlineCheck::new(tokio_util::sync::CancellationToken::new()),
                 may_lose_from,
                 None,
             );
             let Verdict::Invalid { witness } = &checks[0].verdict else { panic!("it is wrong") };
-            (is_excused, witness.prefix_ends)
+            (is_exempt, witness.prefix_ends)
         };
         assert_eq!(check(Some(2)), (true, 7));
         assert_eq!(check(Some(4)), (false, 3));

@@ -106,7 +106,7 @@ pub(crate) struct Played {
     /// The membership faults whose heal is postponed until other faults have ended. See `heals_last`.
     postponed: Vec<Fault>,
     /// The reason why the system is allowed to lose data, and the history line from which that applies.
-    pub(crate) excuse: Option<(String, u64)>,
+    pub(crate) exemption: Option<(String, u64)>,
     pub(crate) failovers: Failovers,
     pub(crate) elections: ElectionWatch,
     pub(crate) maintenance: maintenance::Maintenance,

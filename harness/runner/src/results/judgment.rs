@@ -95,9 +95,9 @@ impl Facts<'_> {
 
         // An in-memory system may lose its data when all replicas are killed, so the checkers' violations
         // then only make the run unknown. An invalid response or a log finding still makes it invalid.
-        if let Some((exemption, _)) = &ending.played.excuse
+        if let Some((exemption, _)) = &ending.played.exemption
             && let Some(first) = contradictions.first()
-            && checked.is_excused
+            && checked.is_exempt
         {
             let sentence = format!("{exemption}; otherwise invalid: {}", self.reason_for(first));
             doubts.insert(0, Reason::LossAllowed.because(sentence));

@@ -1,6 +1,6 @@
 //! Finds a system by its name, file or URL, and validates a plan against it.
 
-pub mod catalogue;
+pub mod catalog;
 mod compose;
 mod file_defined;
 pub(crate) mod load;
@@ -18,7 +18,7 @@ use system_file::url::is_url;
 pub use system_file::url::take_password;
 
 pub use self::compose::draft_system_file;
-use self::file_defined::Described;
+use self::file_defined::FileDefinedSystem;
 pub use self::file_defined::secrets::FROM_ENVIRONMENT;
 pub use self::lookup::Lookup;
 pub use self::network_choice::EnteredNetwork;
@@ -40,7 +40,7 @@ pub fn find(name: &str, lookup: &Lookup) -> Result<Arc<dyn System>, Error> {
         return Ok(system);
     }
     let mut source = name.to_owned();
-    let mut file = match catalogue::find(name) {
+    let mut file = match catalog::find(name) {
         Some(entry) => entry.description(),
         None if is_url(name) => {
             let file = load::of_url(name, lookup.password.clone())?;
@@ -50,7 +50,7 @@ pub fn find(name: &str, lookup: &Lookup) -> Result<Arc<dyn System>, Error> {
         }
         None if is_file(name) => load::read(Path::new(name))?,
         None => {
-            let known = catalogue::names().join(", ");
+            let known = catalog::names().join(", ");
             let why = format!(
                 "unknown system `{name}`; known: {known}, or a system file such as ./system.toml, or a URL"
             );
@@ -58,5 +58,5 @@ pub fn find(name: &str, lookup: &Lookup) -> Result<Arc<dyn System>, Error> {
         }
     };
     random_password::add_if_exposed(&mut file, lookup.network);
-    Ok(Arc::new(Described::new(file, source, lookup)?))
+    Ok(Arc::new(FileDefinedSystem::new(file, source, lookup)?))
 }

@@ -35,11 +35,11 @@ pub(super) fn add_if_exposed(file: &mut Description, network: Option<NetworkKind
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::systems::catalogue;
+    use crate::systems::catalog;
 
     /// Returns the password of a catalog entry's clients, and checks that its node gets the same password.
     fn password(name: &str, network: Option<NetworkKind>) -> String {
-        let mut file = catalogue::find(name).unwrap().description();
+        let mut file = catalog::find(name).unwrap().description();
         add_if_exposed(&mut file, network);
         let password = file.login.unwrap().password.expose().to_owned();
         assert_eq!(file.roles[0].environment.get(VARIABLE).cloned().unwrap_or_default(), password);
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn every_sql_database_in_the_catalog_is_hidden_from_other_users() {
-        for entry in catalogue::entries() {
+        for entry in catalog::entries() {
             let file = entry.description();
             if matches!(file.protocol.built_in(), Some("postgres" | "mysql")) {
                 let is_private = file.network == Some(NetworkKind::Private);

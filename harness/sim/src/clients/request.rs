@@ -179,9 +179,9 @@ mod tests {
     fn call_without_id_is_not_retried() {
         for response in [REPLY, FAILED, UNKNOWN, LOST, Response::Refused] {
             assert!(!Request::new(change()).should_retry(&response));
-            let mut look = Call::Read(());
-            Session::of(Process(3)).assign_id(&mut look);
-            assert!(!Request::new(look).should_retry(&response), "a read has no ID");
+            let mut read = Call::Read(());
+            Session::of(Process(3)).assign_id(&mut read);
+            assert!(!Request::new(read).should_retry(&response), "a read has no ID");
         }
     }
 

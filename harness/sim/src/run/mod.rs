@@ -543,8 +543,8 @@ impl<'a, M: Machine> Run<'a, M> {
         if self.open_tasks() > 0 {
             return false;
         }
-        let excused = |node: &Node<M>| node.damaged && matches!(node.state, NodeState::FailedToStart(_));
-        self.cluster.nodes.iter().all(|node| node.replica.is_some() || excused(node))
+        let is_exempt = |node: &Node<M>| node.damaged && matches!(node.state, NodeState::FailedToStart(_));
+        self.cluster.nodes.iter().all(|node| node.replica.is_some() || is_exempt(node))
     }
 
     /// Whether every node has applied the whole log, and no entry is uncommitted.

@@ -111,7 +111,7 @@ impl Subject for Adds {
         Op::Add(rng.random_range(1..=5))
     }
 
-    fn look() -> Op {
+    fn read() -> Op {
         Op::Read { is_final: false }
     }
 }

@@ -72,7 +72,7 @@ impl<S: Growing> Converging<S> {
     }
 
     fn begin_round(&mut self, nodes: usize, delay: u64, is_final: bool) {
-        let read = if is_final { self.final_read.clone() } else { S::look() };
+        let read = if is_final { self.final_read.clone() } else { S::read() };
         let reads = FinalReads::new(self.acknowledged.keys().map(|key| (key.clone(), read.clone())));
         self.reads = vec![reads; nodes];
         self.is_final = is_final;

@@ -151,7 +151,7 @@ impl Subject for Adds {
         Op::Add(Element::Integer(self.last))
     }
 
-    fn look() -> Op {
+    fn read() -> Op {
         Op::Read { is_final: false }
     }
 }

@@ -143,7 +143,7 @@ impl Subject for RegisterOps {
         }
     }
 
-    fn look() -> Op {
+    fn read() -> Op {
         Op::Read
     }
 }

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use history::{Key, MicroOp, Outcome, Seen, Txn, TxnRead};
 
 use super::reply::only;
-use super::request::{look, unchanged, whole};
+use super::request::{read_step, unchanged, whole};
 use super::{
     Answer, InvalidResponse, KeyValue, NextStep, OVERTAKEN, Put, Reply, Request, Revision, Step, StoreOps,
 };
@@ -135,7 +135,7 @@ fn append(txn: &Txn, lists: &Lists, revisions: &[Revision]) -> Request {
     let guards = appended.iter().zip(revisions).map(|(key, &since)| unchanged(whole(key.as_str()), since));
     let put = |key: &Key| Put { key: whole(key.as_str()), value: encode(&after[key]) };
     let puts = appended.iter().map(|&key| Step::Put(put(key)));
-    let reads = only_read(txn).into_iter().map(|key| look(whole(key.as_str())));
+    let reads = only_read(txn).into_iter().map(|key| read_step(whole(key.as_str())));
     Request::Txn(super::Txn { conditions: guards.collect(), steps: puts.chain(reads).collect() })
 }
 
@@ -156,6 +156,6 @@ fn execute(txn: &Txn, lists: &mut Lists) -> TxnRead {
 }
 
 fn encode(list: &[i64]) -> Bytes {
-    let texts: Vec<String> = list.iter().map(i64::to_string).collect();
-    Bytes::from(texts.join(" "))
+    let strings: Vec<String> = list.iter().map(i64::to_string).collect();
+    Bytes::from(strings.join(" "))
 }

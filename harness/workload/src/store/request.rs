@@ -125,7 +125,7 @@ impl Request {
 
     /// Reads several keys in one transaction.
     pub(crate) fn read_each(keys: impl Iterator<Item = Bytes>) -> Request {
-        Request::Txn(Txn { conditions: Vec::new(), steps: keys.map(look).collect() })
+        Request::Txn(Txn { conditions: Vec::new(), steps: keys.map(read_step).collect() })
     }
 }
 
@@ -156,7 +156,7 @@ pub(crate) fn text(number: impl Display) -> Bytes {
 }
 
 /// A step that reads a key.
-pub(crate) fn look(key: Bytes) -> Step {
+pub(crate) fn read_step(key: Bytes) -> Step {
     Step::Range(Keys::One(key))
 }
 

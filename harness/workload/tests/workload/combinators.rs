@@ -241,7 +241,7 @@ fn per_key_reads_every_used_key_at_the_end() {
             self.0 += 1;
             (0, self.0)
         }
-        fn look() -> Op {
+        fn read() -> Op {
             (0, FINAL)
         }
     }

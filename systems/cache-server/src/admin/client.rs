@@ -114,7 +114,7 @@ impl Client {
     pub(super) fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Reply, ClientError> {
         // Reuse the reply encoder, because a RESP request is just an array of bulk strings.
         let mut request = Vec::new();
-        reply::texts(&mut request, words);
+        reply::strings(&mut request, words);
         self.0.get_mut().write_all(&request)?;
         read_reply(&mut self.0.by_ref().take(MAX_REPLY), MAX_DEPTH)
     }

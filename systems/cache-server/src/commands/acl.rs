@@ -30,14 +30,14 @@ impl Turn<'_> {
         let name = shown(subcommand).to_ascii_lowercase();
         match (name.as_str(), arguments) {
             ("whoami", []) => reply::text(out, self.connection.login.name().as_bytes()),
-            ("users", []) => reply::texts(out, &users.iter().map(|user| user.name()).collect::<Vec<_>>()),
-            ("list", []) => reply::texts(out, &users.iter().map(ToString::to_string).collect::<Vec<_>>()),
-            ("cat", []) => reply::texts(out, &catalog::CATEGORIES),
+            ("users", []) => reply::strings(out, &users.iter().map(|user| user.name()).collect::<Vec<_>>()),
+            ("list", []) => reply::strings(out, &users.iter().map(ToString::to_string).collect::<Vec<_>>()),
+            ("cat", []) => reply::strings(out, &catalog::CATEGORIES),
             ("cat", [category]) => {
                 let category = shown(category);
                 let commands = catalog::in_category(&category.to_ascii_lowercase())
                     .ok_or_else(|| error(format_args!("ERR Unknown category '{category}'")))?;
-                reply::texts(out, &commands.iter().map(|command| command.name).collect::<Vec<_>>());
+                reply::strings(out, &commands.iter().map(|command| command.name).collect::<Vec<_>>());
             }
             ("dryrun", [user, request @ ..]) if !request.is_empty() => return self.dry_run(user, request),
             ("load", []) => {

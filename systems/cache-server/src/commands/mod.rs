@@ -117,7 +117,7 @@ impl<'a> Turn<'a> {
             return true;
         }
         let done = match self.admit(words) {
-            Ok(spec) if self.connection.transaction.is_open() && !spec.has(table::AT_ONCE) => {
+            Ok(spec) if self.connection.transaction.is_open() && !spec.has(table::IMMEDIATE) => {
                 self.enqueue(spec, words)
             }
             Ok(spec) if self.connection.origin.is_some() && relay::is_node_command(spec, words) => {

@@ -83,5 +83,5 @@ fn digest(cluster: &Cluster, out: &mut Vec<u8>) {
             Some(format!("{shard} {seq} {digest:016x}"))
         })
         .collect();
-    reply::texts(out, &held);
+    reply::strings(out, &held);
 }

@@ -88,7 +88,7 @@ impl Turn<'_> {
             }
             rest = next;
         }
-        reply::texts(replies, &keys);
+        reply::strings(replies, &keys);
         Ok(())
     }
 }

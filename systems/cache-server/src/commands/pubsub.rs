@@ -104,7 +104,7 @@ impl Turn<'_> {
                     |channel: &&Bytes| login.may_use_channel(channel) && may_receive(login, channel, None);
                 let channels: Vec<&Bytes> =
                     subscriptions.names(kind).filter(matches).filter(is_visible).collect();
-                reply::texts(out, &channels);
+                reply::strings(out, &channels);
             }
             ("numsub" | "shardnumsub", channels) => {
                 reply::list(out, 2 * channels.len());

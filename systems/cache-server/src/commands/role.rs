@@ -100,7 +100,7 @@ impl Role {
         reply::integer(out, self.offset.cast_signed());
         reply::list(out, self.replicas.len());
         for Replica { host, port, offset } in &self.replicas {
-            reply::texts(out, &[host.clone(), port.to_string(), offset.to_string()]);
+            reply::strings(out, &[host.clone(), port.to_string(), offset.to_string()]);
         }
     }
 }

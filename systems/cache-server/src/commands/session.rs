@@ -72,7 +72,7 @@ impl Turn<'_> {
         if keys.is_empty() && !spec.has(table::COUNTED_KEYS) {
             return Err(error("ERR The command has no key arguments"));
         }
-        reply::texts(&mut self.connection.replies, &keys);
+        reply::strings(&mut self.connection.replies, &keys);
         Ok(())
     }
 
@@ -104,7 +104,7 @@ impl Turn<'_> {
             Command::Client(Client::GetName) => reply::text(out, &connection.name),
             Command::Client(Client::SetInfo) | Command::Nothing => reply::status(out, "OK"),
             Command::Client(asked) => tracking::answer(connection, asked, server),
-            Command::Ping(text) => reply::texts(out, &["pong".into(), text.unwrap_or_default()]),
+            Command::Ping(text) => reply::strings(out, &["pong".into(), text.unwrap_or_default()]),
             Command::Quit => {
                 reply::status(out, "OK");
                 connection.quit();

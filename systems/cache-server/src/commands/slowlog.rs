@@ -55,7 +55,7 @@ impl Turn<'_> {
         for number in [log.next, (self.now.0 / 1000).cast_signed(), micros] {
             reply::integer(&mut entry, number);
         }
-        reply::texts(&mut entry, &kept);
+        reply::strings(&mut entry, &kept);
         reply::text(
             &mut entry,
             self.connection

@@ -60,7 +60,7 @@ impl Turn<'_> {
             ("role", []) => {
                 reply::list(out, 2);
                 reply::text(out, b"sentinel");
-                reply::texts(out, &[name]);
+                reply::strings(out, &[name]);
             }
             ("info", _) => {
                 let sections: Vec<Bytes> = arguments.iter().copied().map(Bytes::copy_from_slice).collect();
@@ -88,7 +88,7 @@ impl Turn<'_> {
             ("get-master-addr-by-name", [asked]) => match view::primary(cluster) {
                 Some(primary) if *asked == name.as_bytes() && view::is_primary_up(cluster) => {
                     let (host, port) = host_and_port(cluster.node.map(), primary);
-                    reply::texts(&mut connection.replies, &[host, port.to_string()]);
+                    reply::strings(&mut connection.replies, &[host, port.to_string()]);
                 }
                 // This reply can't mark a primary as down, so send null, which makes the client try the next
                 // Sentinel.

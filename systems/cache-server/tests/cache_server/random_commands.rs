@@ -205,7 +205,7 @@ fn random_commands_get_the_replies_of_redis() {
     };
     let ours = start(env!("CARGO_BIN_EXE_cache-server"), directory.path(), &[]).unwrap();
     let differ = |steps: &[Step]| replies(&ours, steps) != replies(&redis, steps);
-    let minimize = |mut steps: Vec<Step>| {
+    let reduce = |mut steps: Vec<Step>| {
         for place in (0..steps.len()).rev() {
             let removed = steps.remove(place);
             if !differ(&steps) {
@@ -220,6 +220,6 @@ fn random_commands_get_the_replies_of_redis() {
     let sequences = (0..count).map(|number| {
         (0..100).map(|_| step(&mut random, focuses[number % focuses.len()])).collect::<Vec<_>>()
     });
-    let differences: Vec<String> = sequences.filter(|steps| differ(steps)).take(3).map(minimize).collect();
+    let differences: Vec<String> = sequences.filter(|steps| differ(steps)).take(3).map(reduce).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

@@ -31,7 +31,7 @@ pub const NO_MULTI: u16 = 1 << 6;
 /// The command is allowed before authentication.
 pub const NO_AUTH: u16 = 1 << 7;
 /// The command runs immediately, even after `MULTI`. It isn't allowed in scripts.
-pub const AT_ONCE: u16 = 1 << 8 | NO_SCRIPT;
+pub const IMMEDIATE: u16 = 1 << 8 | NO_SCRIPT;
 /// A list, set or sorted set command.
 pub const COLLECTION: u16 = 1 << 9;
 /// If the command's reply is null, the server blocks the client until one of the keys changes.

@@ -106,8 +106,8 @@ impl Node {
     }
 
     pub(super) fn wait(&self, shard: usize, writes: bool, has_changed: bool) -> Option<Wait> {
-        let at_once = self.has(if writes { Bug::AnswerWritesAtOnce } else { Bug::AnswerReadsAtOnce });
-        let mut wait = (!at_once).then(|| Wait::new(self.number + 1, shard, writes))?;
+        let is_immediate = self.has(if writes { Bug::AnswerWritesAtOnce } else { Bug::AnswerReadsAtOnce });
+        let mut wait = (!is_immediate).then(|| Wait::new(self.number + 1, shard, writes))?;
         if writes && has_changed && self.map.async_mode.window.is_some() {
             // Remember which record will hold this write, so that the write can be counted if a failover
             // loses that record.

@@ -32,9 +32,9 @@ fn main() -> ExitCode {
         arguments.remove(1);
         return serve(arguments);
     }
-    let texts: Vec<&str> = arguments.iter().skip(1).filter_map(|argument| argument.to_str()).collect();
+    let strings: Vec<&str> = arguments.iter().skip(1).filter_map(|argument| argument.to_str()).collect();
     let runtime = tokio::runtime::Runtime::new().expect("failed to start the Tokio runtime");
-    match runtime.block_on(run(URL, &texts)) {
+    match runtime.block_on(run(URL, &strings)) {
         Ok(state) => println!("{state}"),
         Err(why) => {
             eprintln!("orders: {why}");

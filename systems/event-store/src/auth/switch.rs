@@ -88,7 +88,7 @@ impl Auth {
         let view = self.streams.reader.view(true).await?;
         self.handle.check_peer_ports().map_err(|why| Status::failed_precondition(why.to_string()))?;
 
-        let settings = self.streams.reader.shelf().read(&mut ReadSettings(view)).await?;
+        let settings = self.streams.reader.event_files().read(&mut ReadSettings(view)).await?;
         if !settings.is_valid() {
             tracing::warn!("the last event in $settings is invalid, so it grants no permissions");
         }

@@ -25,16 +25,16 @@ pub(crate) use service::Service;
 pub(crate) use take::Backup;
 
 use crate::client::SubcommandError;
-use crate::files::Shelf;
+use crate::files::EventFiles;
 
 /// Checks that the store's event file `number` exists in the given directory and is intact.
 fn check_file(store: &Store, directory: &Path, number: u64) -> Result<(), Fault> {
-    Audit::new(store.view()).check_file(Shelf::new(directory).archive().files(), number).map(drop)
+    Audit::new(store.view()).check_file(EventFiles::new(directory).archive().files(), number).map(drop)
 }
 
 /// Reads the event at `position`, using the event files in the given directory.
 fn event_at(store: &Store, directory: &Path, position: u64) -> Result<Option<Event>, SubcommandError> {
-    let event = store.view().stored_event(Shelf::new(directory).archive(), position);
+    let event = store.view().stored_event(EventFiles::new(directory).archive(), position);
     event.map_err(|why| SubcommandError::of_fault(directory, &Fault::unread(position, &why)))
 }
 

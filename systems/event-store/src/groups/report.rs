@@ -204,7 +204,7 @@ impl Groups {
         };
 
         let (owned_view, owned_group) = (view.clone(), group.clone());
-        let measured = self.node.streams.reader.shelf().on_thread(meter.uses_index(), move |archive| {
+        let measured = self.node.streams.reader.event_files().on_thread(meter.uses_index(), move |archive| {
             let keep_going = || Instant::now() < deadline;
             let backlog =
                 meter.measure((&owned_view, archive), &owned_group, statistics.as_ref(), keep_going);

@@ -223,26 +223,27 @@ impl Task {
         };
         let ready: Vec<_> = self.consumers.iter().filter_map(with_permit).collect();
         let now = self.node.handle.clock().now();
-        let stepped = self.node.streams.reader.shelf().on_thread(dispatcher.uses_index(), move |archive| {
-            let step = dispatcher.step(&view, archive, now)?;
-            let mut sent = Vec::new();
-            for (consumer, caller, permit) in ready {
-                match dispatcher.take(&caller, consumer, &view, archive, now)? {
-                    Ok(page) if page.is_empty() => {}
-                    Ok(page) => {
-                        sent.push((consumer, Ok(page.len())));
-                        permit.send(page);
-                    }
-                    Err(why) => {
-                        let stream = dispatcher
-                            .forbidden_stream()
-                            .map(|name| String::from_utf8_lossy(name).into_owned());
-                        sent.push((consumer, Err((why, stream))));
+        let stepped =
+            self.node.streams.reader.event_files().on_thread(dispatcher.uses_index(), move |archive| {
+                let step = dispatcher.step(&view, archive, now)?;
+                let mut sent = Vec::new();
+                for (consumer, caller, permit) in ready {
+                    match dispatcher.take(&caller, consumer, &view, archive, now)? {
+                        Ok(page) if page.is_empty() => {}
+                        Ok(page) => {
+                            sent.push((consumer, Ok(page.len())));
+                            permit.send(page);
+                        }
+                        Err(why) => {
+                            let stream = dispatcher
+                                .forbidden_stream()
+                                .map(|name| String::from_utf8_lossy(name).into_owned());
+                            sent.push((consumer, Err((why, stream))));
+                        }
                     }
                 }
-            }
-            Ok::<_, Damaged>((dispatcher, step, sent))
-        });
+                Ok::<_, Damaged>((dispatcher, step, sent))
+            });
         let (mut dispatcher, step, sent) = stepped.await?.map_err(Error::from)?;
         for (consumer, result) in sent {
             match result {

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::snapshots::SnapshotRequest;
 use super::{Projections, StateFiles};
-use crate::files::Shelf;
+use crate::files::EventFiles;
 use crate::metrics::{Figures, Metric};
 use crate::notifier::Notifier;
 use crate::writing::Writer;
@@ -36,7 +36,7 @@ const SNAPSHOTS: usize = 16;
 pub(crate) struct Node {
     pub(crate) handle: Handle<AuthStore>,
     pub(crate) news: Notifier,
-    pub(crate) shelf: Shelf,
+    pub(crate) event_files: EventFiles,
     pub(crate) writer: Writer,
     pub(crate) figures: Figures,
 }
@@ -68,14 +68,14 @@ pub(crate) fn start(
     let projections = Projections::new(snapshots);
     let (wants, wanted) = mpsc::channel(1);
     let (appends, appended) = mpsc::channel(APPENDS);
-    let Node { handle, news, shelf, writer, figures } = node;
+    let Node { handle, news, event_files, writer, figures } = node;
     let outputs = writer.outputs.clone();
     tokio::spawn(send_views(handle.clone(), news, projections.clone(), wanted));
     tokio::spawn(append(writer, appended));
     let shared = projections.clone();
     let runner = Runner::new(files, options).with_max_memory(max_memory);
     thread::Builder::new().name("projections".to_owned()).spawn(move || {
-        run(runner, &shared, (&handle, &shelf), (&wants, &appends), snapshot_requests, |runner| {
+        run(runner, &shared, (&handle, &event_files), (&wants, &appends), snapshot_requests, |runner| {
             outputs.update(runner.registry());
             let stopped = runner.folds().filter(|fold| fold.failure().is_some()).count();
             figures.set(Metric::StoppedProjections, stopped);
@@ -137,7 +137,7 @@ async fn append(writer: Writer, mut appends: mpsc::Receiver<Append>) {
 fn run(
     mut runner: Runner<StateFiles>,
     projections: &Projections,
-    (handle, shelf): (&Handle<AuthStore>, &Shelf),
+    (handle, event_files): (&Handle<AuthStore>, &EventFiles),
     (wants, appends): (&mpsc::Sender<ViewRequest>, &mpsc::Sender<Append>),
     mut snapshots: mpsc::Receiver<SnapshotRequest>,
     report: impl Fn(&Runner<StateFiles>),
@@ -157,7 +157,7 @@ fn run(
         let now = handle.clock().now().wall;
         let end = Instant::now() + TIME_SLICE;
         projections.free_records();
-        let advanced = runner.advance(&view, shelf.archive(), now, || Instant::now() < end);
+        let advanced = runner.advance(&view, event_files.archive(), now, || Instant::now() < end);
         seen = runner.behind().unwrap_or(u64::MAX).min(view.position());
         drop(view);
         report(&runner);

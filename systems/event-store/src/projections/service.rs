@@ -196,12 +196,12 @@ impl projections_server::Projections for Service {
         let live = live.into_iter().filter_map(|(id, shown)| Some((id, shown.whole?))).collect();
         let view = self.reader.view(false).await?;
         let (sender, receiver) = mpsc::channel(1);
-        let shelf = self.reader.shelf().clone();
+        let event_files = self.reader.event_files().clone();
         let files = self.files.clone();
         let registry = self.registry.clone();
         tokio::spawn(async move {
             let progress = sender.clone();
-            let checked = shelf.run(move |archive, _| {
+            let checked = event_files.run(move |archive, _| {
                 verify::check(view, archive, &files, (registry, &live), |position| {
                     // Drop progress updates if the client is slow, so that it can't delay the check.
                     let _ = progress.try_send(Ok(VerifyProgress { position, ..VerifyProgress::default() }));
@@ -254,7 +254,8 @@ impl projections_server::Projections for Service {
                 name,
             }
         };
-        let all = self.reader.shelf().run(move |_, _| folds.into_iter().map(progress).collect()).await?;
+        let all =
+            self.reader.event_files().run(move |_, _| folds.into_iter().map(progress).collect()).await?;
         Ok(Response::new(ListResponse { projections: all, last_position: self.figures.position() }))
     }
 }
@@ -288,7 +289,7 @@ impl Service {
                 State::Present(last) => Expected::Exactly(last),
                 _ => Expected::NoStream,
             };
-            let registry = self.reader.shelf().read(&mut ReadRegistry(view)).await?;
+            let registry = self.reader.event_files().read(&mut ReadRegistry(view)).await?;
             let Some(change) = decide(&registry)? else { return Ok((false, position)) };
             let append = change.append(EventId(rand::random()), expected);
             let events = append.writes.into_iter().flat_map(|write| write.events).collect();
@@ -311,7 +312,7 @@ impl Service {
     /// Reads the registry of projections with a linearizable read. Fails unless `caller` is an admin.
     pub(super) async fn latest_registry(&self, caller: &Caller) -> Result<Registry, Status> {
         let view = self.admin_view(caller).await?;
-        Ok(self.reader.shelf().read(&mut ReadRegistry(view)).await?)
+        Ok(self.reader.event_files().read(&mut ReadRegistry(view)).await?)
     }
 
     /// Returns a linearizable view of the store. Fails unless `caller` is an admin in that view.
@@ -393,7 +394,7 @@ impl Queries for Service {
             }
             Ok::<_, Error>((rows, more))
         };
-        let (rows, more) = self.reader.shelf().run(read).await??;
+        let (rows, more) = self.reader.event_files().run(read).await??;
         if more {
             self.listings.keep(state);
         }
@@ -408,7 +409,8 @@ impl Queries for Service {
         let view = self.view(is_fresh).await?;
         view.access().require(&caller, Role::User).map_err(Error::from)?;
         let now = self.reader.now();
-        let position = self.reader.shelf().run(move |archive, _| locate(at, &view, archive, now)).await??;
+        let position =
+            self.reader.event_files().run(move |archive, _| locate(at, &view, archive, now)).await??;
         Ok(Response::new(LocateResponse { position }))
     }
 }
@@ -511,7 +513,7 @@ impl Service {
             // disconnected.
             Ok::<_, Error>((at, room))
         };
-        let ((fold, folded), room) = self.reader.shelf().run(compute).await??;
+        let ((fold, folded), room) = self.reader.event_files().run(compute).await??;
         if let Some(failure) = fold.failure() {
             return Err(Status::failed_precondition(format!("`{projection}` had {failure}")));
         }

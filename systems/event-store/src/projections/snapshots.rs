@@ -84,7 +84,7 @@ impl Service {
         })?;
 
         let files = self.files.clone();
-        Ok(self.reader.shelf().run(move |_, _| describe(&files, &entry.current, position)).await?)
+        Ok(self.reader.event_files().run(move |_, _| describe(&files, &entry.current, position)).await?)
     }
 
     pub(super) async fn list_snapshots(
@@ -96,7 +96,7 @@ impl Service {
         let entry = registry.entries().get(&name).ok_or_else(|| unknown(&name, &registry))?;
         let version = entry.current.clone();
         let files = self.files.clone();
-        let listed = self.reader.shelf().run(move |_, _| {
+        let listed = self.reader.event_files().run(move |_, _| {
             let mut positions = files.positions(&version.id());
             positions.sort_unstable();
             positions.into_iter().map(|position| describe(&files, &version, position)).collect()

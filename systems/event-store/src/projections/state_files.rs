@@ -142,8 +142,8 @@ impl Storage for StateFiles {
         // removal.
         for name in fs::read_dir(&self.0).into_iter().flatten().flatten() {
             for version in fs::read_dir(name.path()).into_iter().flatten().flatten() {
-                let texts = (name.file_name().into_string(), version.file_name().into_string());
-                if let (Ok(name), Ok(number)) = texts
+                let strings = (name.file_name().into_string(), version.file_name().into_string());
+                if let (Ok(name), Ok(number)) = strings
                     && number.parse().is_ok_and(|number| is_gone(&name, number))
                 {
                     let _ = fs::remove_dir_all(version.path());

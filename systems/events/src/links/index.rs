@@ -188,14 +188,14 @@ impl<F: Files> Archive<F> {
         Ok(count as u64)
     }
 
-    /// Calls `look` with the offsets of the events in `part` that belong to the selection `key`. An offset is
-    /// relative to the part's first position.
+    /// Calls `inspect` with the offsets of the events in `part` that belong to the selection `key`. An offset
+    /// is relative to the part's first position.
     fn with_offsets<T>(
         &self,
         view: &View,
         part: &Part,
         key: &Key,
-        look: impl FnOnce(&[u32]) -> T,
+        inspect: impl FnOnce(&[u32]) -> T,
     ) -> Result<T, Damaged> {
         if let Some(hash) = &part.hash {
             let segment = self.links.segments.get(part.number, || {
@@ -203,7 +203,7 @@ impl<F: Files> Archive<F> {
                 let size = segment.size();
                 Ok((segment, size))
             })?;
-            return Ok(look(segment.offsets(key)));
+            return Ok(inspect(segment.offsets(key)));
         }
         let mut builders = lock(&self.links.builders);
         if builders.len() >= MAX_BUILDERS && !builders.contains_key(&part.number) {
@@ -216,7 +216,7 @@ impl<F: Files> Archive<F> {
         let length = part.positions.end() + 1 - part.positions.start();
         let offsets = builder.offsets(key);
         let visible = offsets.partition_point(|offset| u64::from(*offset) < length);
-        Ok(look(&offsets[..visible]))
+        Ok(inspect(&offsets[..visible]))
     }
 
     /// Loads the index segment of an event file from disk. If it is missing or corrupt, rebuilds and saves

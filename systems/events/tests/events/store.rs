@@ -13,8 +13,8 @@ fn entry(index: u64) -> Entry {
 }
 
 fn event(number: u8) -> NewEvent {
-    let texts = [&[number][..], b"meta", &[number; 3]].map(Bytes::copy_from_slice);
-    let [kind, metadata, data] = texts;
+    let strings = [&[number][..], b"meta", &[number; 3]].map(Bytes::copy_from_slice);
+    let [kind, metadata, data] = strings;
     NewEvent { id: EventId([number; 16]), kind, is_json: number.is_multiple_of(2), metadata, data }
 }
 

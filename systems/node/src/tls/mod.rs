@@ -158,7 +158,7 @@ impl std::fmt::Debug for Tls {
     }
 }
 
-/// Warns that `port` accepts clients without a certificate. `remedy` names the flags that prevent this.
-pub fn warn_of_open_port(port: &str, remedy: &str) {
-    tracing::warn!("{port} accepts connections without a certificate: {remedy}");
+/// Warns that `port` accepts clients without a certificate. `fix` names the flags that prevent this.
+pub fn warn_of_open_port(port: &str, fix: &str) {
+    tracing::warn!("{port} accepts connections without a certificate: {fix}");
 }

@@ -177,12 +177,12 @@ impl Invariants {
     /// later violations may only be its consequences.
     fn check_once(
         &mut self,
-        look: impl FnOnce(&mut Invariants) -> Result<(), Violation>,
+        inspect: impl FnOnce(&mut Invariants) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
         if let Some(violation) = &self.broken {
             return Err((**violation).clone());
         }
-        let verdict = look(self);
+        let verdict = inspect(self);
         self.broken = verdict.as_ref().err().cloned().map(Box::new);
         verdict
     }

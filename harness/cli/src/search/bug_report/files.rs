@@ -36,12 +36,12 @@ pub(super) struct SystemFiles {
     /// The system file, relative to the root.
     pub(super) system: PathBuf,
     /// The content of each file to copy.
-    pub(super) texts: BTreeMap<PathBuf, String>,
+    pub(super) contents: BTreeMap<PathBuf, String>,
     /// The files that are needed but not copied, with the reason.
     pub(super) omitted: BTreeMap<PathBuf, &'static str>,
     /// The contents of omitted files that may hold credentials. They are scanned for secrets to redact,
     /// because a node may print them.
-    pub(super) private_texts: Vec<String>,
+    pub(super) private_contents: Vec<String>,
 }
 
 impl SystemFiles {
@@ -55,14 +55,14 @@ impl SystemFiles {
         let mut files = SystemFiles::default();
         let text = history::read_text(&system).map_err(|error| usage_error(&error))?;
         let mut pending = VecDeque::from(named_files(&system, &text, &home));
-        files.texts.insert(system.clone(), text);
+        files.contents.insert(system.clone(), text);
         let mut data_directories = Vec::new();
         let mut unrecognized = Vec::new();
         let mut configuration = Vec::new();
         for (path, is_private) in compose_paths {
             let path = normalized(path);
             if *is_private && path.is_file() {
-                files.private_texts.extend(history::read_text(&path));
+                files.private_contents.extend(history::read_text(&path));
                 files.omitted.insert(path, MAY_HOLD_KEYS);
             } else if *is_private && !home.starts_with(&path) {
                 data_directories.push(path);
@@ -76,7 +76,7 @@ impl SystemFiles {
         pending.extend(configuration.iter().cloned());
 
         while let Some(path) = pending.pop_front() {
-            if files.texts.contains_key(&path) || files.omitted.contains_key(&path) {
+            if files.contents.contains_key(&path) || files.omitted.contains_key(&path) {
                 continue;
             }
             if data_directories.iter().any(|data| path.starts_with(data)) && !configuration.contains(&path) {
@@ -86,7 +86,7 @@ impl SystemFiles {
             match files.read(&path) {
                 Ok(text) => {
                     pending.extend(named_files(&path, &text, &home));
-                    files.texts.insert(path, text);
+                    files.contents.insert(path, text);
                 }
                 Err(why) => drop(files.omitted.insert(path, why)),
             }
@@ -94,7 +94,7 @@ impl SystemFiles {
         // Record the mounted files that don't look like code or configuration as omitted. Do this last, so
         // that such a file is still copied if a script or configuration refers to it.
         for path in unrecognized {
-            if !files.texts.contains_key(&path) && !files.omitted.contains_key(&path) {
+            if !files.contents.contains_key(&path) && !files.omitted.contains_key(&path) {
                 let why = files.read(&path).err().unwrap_or(MAY_HOLD_DATA);
                 files.omitted.insert(path, why);
             }
@@ -103,12 +103,12 @@ impl SystemFiles {
         // Make all paths relative to their common ancestor, so that references such as `../lib/client.py`
         // still work in the report.
         let is_root = |directory: &&Path| {
-            files.texts.keys().chain(files.omitted.keys()).all(|file| file.starts_with(directory))
+            files.contents.keys().chain(files.omitted.keys()).all(|file| file.starts_with(directory))
         };
         let root = home.ancestors().find(is_root).unwrap_or(&home).to_owned();
         let relative = |path: &Path| path.strip_prefix(&root).unwrap_or(path).to_owned();
         files.system = relative(&system);
-        files.texts = files.texts.into_iter().map(|(path, text)| (relative(&path), text)).collect();
+        files.contents = files.contents.into_iter().map(|(path, text)| (relative(&path), text)).collect();
         files.omitted = files.omitted.into_iter().map(|(path, why)| (relative(&path), why)).collect();
         files.root = root;
         Ok(files)
@@ -121,19 +121,19 @@ impl SystemFiles {
             is_small.then(|| history::read_text(path).ok()).flatten().filter(|text| !text.contains('\0'));
         let content = text.as_deref().unwrap_or_default();
         if Classifier::is_credentials_file(path, content) || is_environment(path, content) {
-            self.private_texts.extend(text);
+            self.private_contents.extend(text);
             return Err(MAY_HOLD_KEYS);
         }
         if sql::is_script(path, content) && sql::has_data(content) {
             // Omit the script but still scan it for secrets, because it may set a password that also appears
             // in other files.
-            self.private_texts.extend(text);
+            self.private_contents.extend(text);
             return Err(MAY_HOLD_DATA);
         }
         if is_data(path, content) {
             return Err(MAY_HOLD_DATA);
         }
-        if self.texts.len() >= MAX_FILES {
+        if self.contents.len() >= MAX_FILES {
             return Err("the report has too many files");
         }
         text.ok_or("it is not a small text file")
@@ -143,7 +143,7 @@ impl SystemFiles {
     /// copied are added to `omitted`.
     pub(super) fn copy_to(&mut self, report: &Path, secrets: &Secrets) -> Result<ReportFiles, CliError> {
         let mut manifest = ReportFiles::default();
-        for (path, text) in &self.texts {
+        for (path, text) in &self.contents {
             let is_system = *path == self.system;
             // Avoid collisions with the report's own files, such as `schedule.toml`: rename the system file,
             // and omit any other file.

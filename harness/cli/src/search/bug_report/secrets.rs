@@ -28,7 +28,7 @@ pub(super) struct Secrets {
 
 impl Secrets {
     pub(super) fn find(case: &Case, password: Option<&Password>, files: &SystemFiles) -> Secrets {
-        let system = files.texts.get(&files.system).map_or("", String::as_str);
+        let system = files.contents.get(&files.system).map_or("", String::as_str);
         let table: toml::Table = system.parse().unwrap_or_default();
         let declared = table.get("secrets").and_then(|names| names.clone().try_into().ok());
         let mut classifier = Classifier::new(declared.unwrap_or_default());
@@ -61,10 +61,10 @@ impl Secrets {
         }
 
         classifier.scan_system_file(table);
-        for (path, text) in &files.texts {
+        for (path, text) in &files.contents {
             classifier.scan_file(path, text);
         }
-        for text in &files.private_texts {
+        for text in &files.private_contents {
             classifier.scan_file(Path::new(".env"), text);
         }
         for (name, value) in classifier.secrets() {

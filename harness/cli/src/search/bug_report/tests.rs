@@ -223,7 +223,7 @@ fn compose_project_contributes_only_configuration_and_code() {
     let paths = paths.map(|(name, is_private)| (project.path().join(name), is_private));
 
     let files = SystemFiles::collect(&project.path().join("compose.yaml"), &paths).unwrap();
-    let copied = itertools::join(files.texts.keys().map(|path| path.display()), " ");
+    let copied = itertools::join(files.contents.keys().map(|path| path.display()), " ");
     assert_eq!(copied, "base.yaml compose.yaml init/schema.sql init/trigger.sql state/db.conf");
     assert!(files.omitted.contains_key(Path::new("init/users.json")));
 }

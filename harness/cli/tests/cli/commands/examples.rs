@@ -23,7 +23,7 @@ fn files_in(dir: &Path) -> Vec<PathBuf> {
 fn init_has_every_example_and_the_python_package() {
     let dir = tempfile::tempdir().unwrap();
     let list: Value = serde_json::from_slice(&harness(&["list", "--json"]).stdout).unwrap();
-    let systems = runner::systems::catalogue::entries().iter().map(runner::systems::catalogue::Entry::name);
+    let systems = runner::systems::catalog::entries().iter().map(runner::systems::catalog::Entry::name);
     let systems: Vec<&str> = systems.collect();
     let examples = list["examples"].as_array().unwrap().iter().map(|row| row["name"].as_str().unwrap());
     for name in examples.chain(systems) {

@@ -74,8 +74,8 @@ fn fault_counts_only_with_evidence() {
         repeat_until(&mut command(dir.path(), flags), |run| run.ineffective_faults(&["mark"]).is_empty());
     run.assert_verdict("unknown");
     assert!(run.reason().contains("the fault `pretend` had no effect"), "{run}");
-    let texts: Vec<&str> = run.faults().iter().map(|fault| fault["text"].as_str().unwrap()).collect();
-    assert!(texts.iter().any(|text| text.ends_with("mark n1; took effect: `effect` says: n1")), "{run}");
+    let strings: Vec<&str> = run.faults().iter().map(|fault| fault["text"].as_str().unwrap()).collect();
+    assert!(strings.iter().any(|text| text.ends_with("mark n1; took effect: `effect` says: n1")), "{run}");
     assert_eq!(run.report["untested"][0]["fault"], "pretend", "{run}");
     assert!(!run.to_string().contains("transfer") && !is_marked(&dir), "{run}");
     assert!(!dir.path().join("latest/cleanup.json").exists());

@@ -296,7 +296,7 @@ fn maelstrom_alias_writes_compatible_output() {
 #[test]
 fn wrong_arguments_are_rejected_with_a_hint() {
     let dir = test_dir(&[("node.py", "print()")]);
-    for (words, remedy) in [
+    for (words, fix) in [
         ("maelstrom test -w echo", "--bin is missing"),
         ("maelstrom test --bin node.py", "chmod +x node.py"),
         ("maelstrom test --bin node.py --nemesis partitions", "did you mean `partition`"),
@@ -305,7 +305,7 @@ fn wrong_arguments_are_rejected_with_a_hint() {
         ("challenge 7 --bin node.py", "known: 1, 2, 3a"),
     ] {
         let run = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&dir));
-        assert!(run.code == Some(254) && run.stderr.contains(remedy), "{words}: {}", run.stderr);
+        assert!(run.code == Some(254) && run.stderr.contains(fix), "{words}: {}", run.stderr);
     }
 }
 

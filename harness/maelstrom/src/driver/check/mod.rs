@@ -29,7 +29,7 @@ pub(crate) use self::progress::{Stall, is_write};
 pub(crate) use self::set_rule::SetFigures;
 use self::typed::PlainAttempt;
 use crate::driver::random::real;
-use crate::driver::record::{Complaint, Ending, ErrorCodes, Finding, PlainHistory, Record};
+use crate::driver::record::{Ending, ErrorCodes, Finding, PlainHistory, ProtocolError, Record};
 use crate::driver::settings::DriverSettings;
 
 /// The step budget for checking a history while the run is still in progress.
@@ -250,17 +250,17 @@ pub(crate) fn check(settings: &DriverSettings, record: &Record, budget: &Budget)
 
     // If a protocol error, such as a missing `in_reply_to`, explains most of a finding's failed ops, report
     // that error instead. It is the root cause.
-    let mut complaints: Vec<&Complaint> = record.complaints.iter().collect();
+    let mut protocol_errors: Vec<&ProtocolError> = record.protocol_errors.iter().collect();
     for mut verdict in verdicts {
         if let DriverVerdict::Invalid(finding) = &mut verdict {
             let failed = failed_ops(finding, record, &results);
-            let explains_most = |complaint: &&Complaint| {
-                2 * failed.iter().filter(|op| complaint.ops.contains(&op.invoked.index)).count()
+            let explains_most = |protocol_error: &&ProtocolError| {
+                2 * failed.iter().filter(|op| protocol_error.ops.contains(&op.invoked.index)).count()
                     > failed.len()
             };
-            if let Some(cause) = record.complaints.iter().find(explains_most) {
+            if let Some(cause) = record.protocol_errors.iter().find(explains_most) {
                 *finding = finding_of(cause);
-                complaints.retain(|complaint| complaint.rule != cause.rule);
+                protocol_errors.retain(|protocol_error| protocol_error.rule != cause.rule);
             } else if let Some(op) = failed.first()
                 && results.findings().next().is_none()
             {
@@ -294,7 +294,11 @@ pub(crate) fn check(settings: &DriverSettings, record: &Record, budget: &Budget)
     let mut symptoms: Vec<(usize, Finding)> = Vec::new();
     if settings.strict {
         symptoms.extend(results.stricter.iter().map(|finding| (usize::MAX, finding.clone())));
-        symptoms.extend(complaints.iter().map(|complaint| (complaint.ops.len(), finding_of(complaint))));
+        symptoms.extend(
+            protocol_errors
+                .iter()
+                .map(|protocol_error| (protocol_error.ops.len(), finding_of(protocol_error))),
+        );
         symptoms.extend(stack_traces::dead_thread(record).map(|finding| (0, finding)));
     }
     if let Some(stall) = results.stall.as_ref().filter(|stall| settings.needs_progress && stall.is_stuck) {
@@ -307,7 +311,7 @@ pub(crate) fn check(settings: &DriverSettings, record: &Record, budget: &Budget)
     if settings.strict {
         results.add(strict);
     }
-    results.stricter.extend(complaints.into_iter().map(finding_of));
+    results.stricter.extend(protocol_errors.into_iter().map(finding_of));
     if let Some(outage) = &record.outage {
         let seconds = progress::RECOVERY_TIME / crate::driver::SECOND;
         results.is_suspicious = true;
@@ -323,7 +327,7 @@ pub(crate) fn check(settings: &DriverSettings, record: &Record, budget: &Budget)
     results
 }
 
-fn finding_of(Complaint { rule, sentence, count, .. }: &Complaint) -> Finding {
+fn finding_of(ProtocolError { rule, sentence, count, .. }: &ProtocolError) -> Finding {
     let times = if *count > 1 { format!(" ({count} such messages)") } else { String::new() };
     Finding::new(rule, format!("{sentence}{times}"))
 }
@@ -386,8 +390,9 @@ fn most_common_failure<'a>(record: &Record, ops: impl IntoIterator<Item = &'a Pl
             // Group by error code and protocol error, because error messages may differ in each reply. An op
             // with neither timed out.
             let index = attempt.invoked.index;
-            let complaint = record.complaints.iter().position(|complaint| complaint.ops.contains(&index));
-            by_reason.entry((record.error_codes.get(&index), complaint)).or_default().push(attempt);
+            let protocol_error =
+                record.protocol_errors.iter().position(|protocol_error| protocol_error.ops.contains(&index));
+            by_reason.entry((record.error_codes.get(&index), protocol_error)).or_default().push(attempt);
         }
     }
     let Some(ops) = by_reason.into_values().max_by_key(Vec::len) else { return String::new() };

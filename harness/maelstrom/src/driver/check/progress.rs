@@ -183,7 +183,7 @@ pub(super) mod tests {
 
     use super::*;
     use crate::driver::journal::{Entry, Journal, LogLine};
-    use crate::driver::record::{Complaint, Ending};
+    use crate::driver::record::{Ending, ProtocolError};
     use crate::driver::script::{Fault, PlannedFault, Script};
     use crate::driver::workloads::{Ends, Generator, Workload, rpc};
     use crate::driver::{DriverVerdict, check};
@@ -240,7 +240,7 @@ pub(super) mod tests {
             script: Script::default(),
             began: 0,
             ending: Ending::Complete,
-            complaints: Vec::new(),
+            protocol_errors: Vec::new(),
             outage: None,
             error_codes,
         };
@@ -395,9 +395,9 @@ pub(super) mod tests {
         let (mut settings, mut record) = recorded(Workload::LinKv, reply);
         settings.strict = true;
         record.history.attempts.retain(|op| op.op.0.f == "write");
-        let complaint =
-            |rule, ops| Complaint { rule, sentence: String::new(), count: ops, ops: (0..ops).collect() };
-        record.complaints = vec![complaint("rare", 1), complaint("common", 5)];
+        let protocol_error =
+            |rule, ops| ProtocolError { rule, sentence: String::new(), count: ops, ops: (0..ops).collect() };
+        record.protocol_errors = vec![protocol_error("rare", 1), protocol_error("common", 5)];
 
         let results = check(&settings, &record, &Budget::default());
 

@@ -34,7 +34,7 @@ use crate::driver::journal::Journal;
 use crate::driver::message::{Directory, Message};
 use crate::driver::place::{Notice, Observer, Place};
 use crate::driver::random::Stream;
-use crate::driver::record::{Complaint, Ending, ErrorCodes, Finding, Record};
+use crate::driver::record::{Ending, ErrorCodes, Finding, ProtocolError, Record};
 use crate::driver::router::Router;
 use crate::driver::script::Script;
 use crate::driver::services::Services;
@@ -79,7 +79,7 @@ pub(crate) fn run(
         answer_bytes: 0,
         journal: Journal::default(),
         played: Script { ops: Some(Vec::new()), faults: Vec::new() },
-        complaints: Vec::new(),
+        protocol_errors: Vec::new(),
         error_codes: ErrorCodes::new(),
     };
     let ending = match run.play() {
@@ -91,14 +91,14 @@ pub(crate) fn run(
     for node in 0..run.nodes.len() {
         run.flush_log(node);
     }
-    let Run { history, journal, played, began, complaints, error_codes, outage, .. } = run;
+    let Run { history, journal, played, began, protocol_errors, error_codes, outage, .. } = run;
     Ok(Record {
         history: history.finish(),
         journal,
         script: played,
         began,
         ending,
-        complaints,
+        protocol_errors,
         error_codes,
         outage,
     })
@@ -135,7 +135,7 @@ struct Run<'a> {
     answer_bytes: usize,
     journal: Journal,
     played: Script,
-    complaints: Vec<Complaint>,
+    protocol_errors: Vec<ProtocolError>,
     error_codes: ErrorCodes,
 }
 
@@ -279,13 +279,18 @@ impl Run<'_> {
     /// Counts a protocol error that doesn't end the run. Only the first description for each rule is kept.
     fn complain(&mut self, rule: &'static str, sentence: String, message: &Message) {
         let op = self.op_of(message);
-        match self.complaints.iter_mut().find(|complaint| complaint.rule == rule) {
-            Some(complaint) => {
-                complaint.count += 1;
-                complaint.ops.extend(op);
+        match self.protocol_errors.iter_mut().find(|protocol_error| protocol_error.rule == rule) {
+            Some(protocol_error) => {
+                protocol_error.count += 1;
+                protocol_error.ops.extend(op);
             }
             None => {
-                self.complaints.push(Complaint { rule, sentence, count: 1, ops: op.into_iter().collect() });
+                self.protocol_errors.push(ProtocolError {
+                    rule,
+                    sentence,
+                    count: 1,
+                    ops: op.into_iter().collect(),
+                });
             }
         }
     }

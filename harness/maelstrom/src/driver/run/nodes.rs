@@ -288,8 +288,8 @@ impl Run<'_> {
 
         let finding = if let Some(mistake) = hints::misaddressed_reply(&self.journal, is_request) {
             Finding::new("misaddressed-reply", format!("{silence}: {mistake}"))
-        } else if let Some(complaint) = self.complaints.first() {
-            Finding::new(complaint.rule, format!("{silence}: {}", complaint.sentence))
+        } else if let Some(protocol_error) = self.protocol_errors.first() {
+            Finding::new(protocol_error.rule, format!("{silence}: {}", protocol_error.sentence))
         } else if !self.nodes[node].stdout.is_empty() {
             let line = quoted(&String::from_utf8_lossy(&self.nodes[node].stdout));
             Finding::new(

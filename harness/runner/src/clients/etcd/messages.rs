@@ -125,11 +125,11 @@ mod tests {
             assert_eq!((compare.target(), compare.result()), (target, CompareResult::Equal));
             assert_eq!((compare.key, compare.target_union), (bytes("k1"), Some(operand)));
         }
-        let [put, look] = sent.success.try_into().unwrap();
+        let [put, read] = sent.success.try_into().unwrap();
         let put_sent = PutRequest { key: bytes("k1"), value: bytes("4"), ..PutRequest::default() };
         assert_eq!(put.request, Some(StepRequest::RequestPut(put_sent)));
         let look_sent = RangeRequest { key: bytes("k2"), ..RangeRequest::default() };
-        assert_eq!(look.request, Some(StepRequest::RequestRange(look_sent)));
+        assert_eq!(read.request, Some(StepRequest::RequestRange(look_sent)));
         assert!(sent.failure.is_empty());
     }
 

@@ -208,9 +208,9 @@ async fn transfer(serves_reads: bool, txn_response: MockResponse) -> Result<Outc
 async fn timeout_of_the_second_call_means_info() {
     let _clock = stop_clock();
     let silence = || "no response within 1s".to_owned();
-    let look = transfer(false, MockResponse::Nothing).await;
+    let read = transfer(false, MockResponse::Nothing).await;
     let change = transfer(true, MockResponse::Nothing).await;
-    assert_eq!(look.unwrap(), Outcome::Fail(silence()), "the first call only reads");
+    assert_eq!(read.unwrap(), Outcome::Fail(silence()), "the first call only reads");
     assert_eq!(change.unwrap(), Outcome::Info(silence()), "the second call may have taken effect");
 }
 

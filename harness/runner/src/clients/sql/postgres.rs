@@ -137,7 +137,7 @@ impl Connection {
                 Message::RowDescription(body) => {
                     response.columns = body.fields().map(|field| Ok(field.name().to_owned())).collect()?;
                 }
-                Message::DataRow(row) => response.rows.push(texts(&row)?),
+                Message::DataRow(row) => response.rows.push(strings(&row)?),
                 Message::CommandComplete(body) => {
                     let tag = body.tag()?;
                     // The tag ends with the row count, as in `UPDATE 1`. `BEGIN` and `COMMIT` have no count.
@@ -148,7 +148,7 @@ impl Connection {
                     response.is_rollback = tag == "ROLLBACK";
                 }
                 Message::NoticeResponse(body) => {
-                    let mut notice = texts_of(body.fields());
+                    let mut notice = strings_of(body.fields());
                     if notice.get(&b'V').is_some_and(|severity| severity == "WARNING") {
                         response.warning = notice.remove(&b'M');
                     }
@@ -223,7 +223,7 @@ fn unexpected() -> StatementError {
     StatementError::Lost("an unexpected message during the login".to_owned())
 }
 
-fn texts(row: &DataRowBody) -> io::Result<Vec<Option<String>>> {
+fn strings(row: &DataRowBody) -> io::Result<Vec<Option<String>>> {
     let text = |range: Range<usize>| {
         let bytes = row.buffer().get(range).unwrap_or_default();
         String::from_utf8(bytes.to_vec()).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
@@ -232,16 +232,16 @@ fn texts(row: &DataRowBody) -> io::Result<Vec<Option<String>>> {
 }
 
 fn rejection(fields: ErrorFields<'_>) -> StatementError {
-    let mut texts = texts_of(fields);
-    let mut text = |letter| texts.remove(&letter).unwrap_or_default();
+    let mut strings = strings_of(fields);
+    let mut text = |letter| strings.remove(&letter).unwrap_or_default();
     StatementError::Rejected { code: text(b'C'), message: text(b'M') }
 }
 
 /// The fields of an error or a notice, by their one-letter type code.
-fn texts_of(mut fields: ErrorFields<'_>) -> BTreeMap<u8, String> {
-    let mut texts = BTreeMap::new();
+fn strings_of(mut fields: ErrorFields<'_>) -> BTreeMap<u8, String> {
+    let mut strings = BTreeMap::new();
     while let Ok(Some(field)) = fields.next() {
-        texts.insert(field.type_(), String::from_utf8_lossy(field.value_bytes()).into_owned());
+        strings.insert(field.type_(), String::from_utf8_lossy(field.value_bytes()).into_owned());
     }
-    texts
+    strings
 }

@@ -27,7 +27,7 @@ pub(crate) trait NodeProcess: Send + Sync {
 
     fn strike(&mut self) -> io::Result<bool>;
 
-    fn strike_at_once(&mut self) -> io::Result<bool> {
+    fn strike_immediately(&mut self) -> io::Result<bool> {
         self.strike()
     }
 
@@ -75,8 +75,8 @@ impl NodeProcess for Process {
         Process::strike(self)
     }
 
-    fn strike_at_once(&mut self) -> io::Result<bool> {
-        Process::strike_at_once(self)
+    fn strike_immediately(&mut self) -> io::Result<bool> {
+        Process::strike_immediately(self)
     }
 
     fn wait(&mut self, earlier: bool) -> io::Result<Ending> {

@@ -110,7 +110,7 @@ fn names_replica(error: &str) -> bool {
 
 /// A set of ops of which one must succeed at every node.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Duty {
+enum RequiredOps {
     Write,
     Read,
     /// The ops with this name.
@@ -124,8 +124,8 @@ impl Requirement<'_> {
         let replicas =
             log.outcomes().iter().filter(|(_, outcomes)| outcomes.is_replica && !self.relays_errors);
         let replicas: BTreeSet<NodeId> = replicas.map(|(op, _)| op.node).collect();
-        let names = log.outcomes().keys().map(|op| op.name).unique().map(Duty::Op);
-        let duties = [Duty::Write, Duty::Read].into_iter().chain(names).collect_vec();
+        let names = log.outcomes().keys().map(|op| op.name).unique().map(RequiredOps::Op);
+        let duties = [RequiredOps::Write, RequiredOps::Read].into_iter().chain(names).collect_vec();
 
         let mut gaps = Vec::new();
         for &node in self.nodes.difference(self.standbys).filter(|node| !replicas.contains(node)) {
@@ -137,13 +137,13 @@ impl Requirement<'_> {
     }
 
     /// Returns a gap if ops of this duty have failed at `node`, and have only succeeded at other nodes.
-    fn unserved_duty(&self, node: NodeId, duty: Duty, log: &OpLog) -> Option<Gap> {
+    fn unserved_duty(&self, node: NodeId, duty: RequiredOps, log: &OpLog) -> Option<Gap> {
         // A login doesn't show that a node can serve data, so it is neither a read nor a write.
         let is_login = |name| self.login == Some(log.name(name));
         let ops = log.outcomes().iter().filter(|(op, _)| match duty {
-            Duty::Write => op.is_write && !is_login(op.name),
-            Duty::Read => op.is_read && !op.is_write && !is_login(op.name),
-            Duty::Op(name) => op.name == name,
+            RequiredOps::Write => op.is_write && !is_login(op.name),
+            RequiredOps::Read => op.is_read && !op.is_write && !is_login(op.name),
+            RequiredOps::Op(name) => op.name == name,
         });
         let mut successes: BTreeMap<NodeId, u64> = BTreeMap::new();
         let mut working_names = BTreeSet::new();
@@ -164,7 +164,7 @@ impl Requirement<'_> {
         let late: u64 = total(|outcomes| outcomes.late);
 
         // One kind of op, such as a `cas`, may be rejected for a long time, so only its errors count.
-        let is_single_op = matches!(duty, Duty::Op(_));
+        let is_single_op = matches!(duty, RequiredOps::Op(_));
         if is_single_op && (lost_races > 0 || attempts < ATTEMPTS_WITHOUT_SUCCESS) {
             return None;
         }
@@ -180,7 +180,7 @@ impl Requirement<'_> {
         let was_retried = !self.is_scripted && latest.last_attempt >= Some(self.closing);
         let instead = if late > 0 {
             Instead::GrantsLocksLate
-        } else if duty == Duty::Write && 2 * lost_races > attempts {
+        } else if duty == RequiredOps::Write && 2 * lost_races > attempts {
             Instead::RejectsWrites
         } else {
             Instead::Fails
@@ -194,9 +194,9 @@ impl Requirement<'_> {
             starved_node: can_run_alone.then_some(node),
             is_decisive: attempts >= ENOUGH_FAILURES || was_retried,
             subject: match duty {
-                Duty::Write => format!("write at {node}"),
-                Duty::Read => format!("read at {node}"),
-                Duty::Op(name) => format!("`{}` at {node}", log.name(name)),
+                RequiredOps::Write => format!("write at {node}"),
+                RequiredOps::Read => format!("read at {node}"),
+                RequiredOps::Op(name) => format!("`{}` at {node}", log.name(name)),
             },
             since: String::new(),
             attempts,

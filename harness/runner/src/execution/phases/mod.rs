@@ -152,8 +152,8 @@ impl Run {
 
         // Check the history.
         self.progress.phase(Phase::Checking);
-        let excused_from = self.ending.played.excuse.as_ref().map(|(_, from)| *from);
-        let mut checked = ops.check(self.online, excused_from, self.ending.agreed_from);
+        let exempt_from = self.ending.played.exemption.as_ref().map(|(_, from)| *from);
+        let mut checked = ops.check(self.online, exempt_from, self.ending.agreed_from);
         if let Some(redeliveries) = checked.redeliveries {
             self.record.coverage.add(Fact::REDELIVERY, redeliveries);
         }

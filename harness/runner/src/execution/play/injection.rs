@@ -134,8 +134,8 @@ impl Player {
         if fault.kind().is_generic() && !matches!(fault, Fault::Restart { .. }) {
             active.at_effect = self.recorder.client_state(&nodes);
         }
-        if ends_nodes(fault) && played.excuse.is_none() {
-            played.excuse = self.cluster.excuse(&nodes).map(|why| (why, first_line));
+        if ends_nodes(fault) && played.exemption.is_none() {
+            played.exemption = self.cluster.exemption(&nodes).map(|why| (why, first_line));
         }
         // For a lost or delayed message, the caller reports the request instead.
         if !matches!(fault, Fault::Request { .. }) {

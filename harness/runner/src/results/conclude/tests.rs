@@ -41,7 +41,7 @@ fn good_run() -> Scenario {
     let valid = Verdict::Valid { linearization: None };
     let checked = Checked {
         checks: vec![Check { name: "register".to_owned(), verdict: valid, remarks: Vec::new() }],
-        is_excused: false,
+        is_exempt: false,
         took: Duration::ZERO,
         found_online: None,
         unproven: None,
@@ -495,20 +495,20 @@ fn logged_line_decides_only_if_it_is_a_finding() {
     assert_verdict("invalid", "page 7 is torn", |run| {
         log(run, finding);
         contradict(run);
-        run.ending.played.excuse = Some(("all copies were killed".to_owned(), 5));
-        run.checked.is_excused = true;
+        run.ending.played.exemption = Some(("all copies were killed".to_owned(), 5));
+        run.checked.is_exempt = true;
     });
 }
 
 #[test]
 fn loss_is_allowed_only_after_all_copies_were_killed() {
-    let with_excuse = |run: &mut Scenario, is_excused| {
+    let with_exemption = |run: &mut Scenario, is_exempt| {
         contradict(run);
-        run.ending.played.excuse = Some(("all copies were killed".to_owned(), 5));
-        run.checked.is_excused = is_excused;
+        run.ending.played.exemption = Some(("all copies were killed".to_owned(), 5));
+        run.checked.is_exempt = is_exempt;
     };
-    assert_verdict("unknown", "all copies were killed; otherwise invalid", |run| with_excuse(run, true));
-    assert_verdict("invalid", "a read was stale", |run| with_excuse(run, false));
+    assert_verdict("unknown", "all copies were killed; otherwise invalid", |run| with_exemption(run, true));
+    assert_verdict("invalid", "a read was stale", |run| with_exemption(run, false));
 }
 
 #[test]

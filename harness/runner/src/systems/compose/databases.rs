@@ -164,9 +164,9 @@ impl<'a> Inspected<'a> {
             }
         }
         let files = paths.iter().filter_map(|path| self.service.mounted_file(path));
-        let texts = self.statements.iter().flatten().cloned().chain(variables).chain(files).collect_vec();
+        let strings = self.statements.iter().flatten().cloned().chain(variables).chain(files).collect_vec();
         let mut lines =
-            texts.iter().flat_map(|text| text.lines()).filter(|line| !line.trim_start().starts_with('#'));
+            strings.iter().flat_map(|text| text.lines()).filter(|line| !line.trim_start().starts_with('#'));
         lines.any(|line| database.cluster_words.split(' ').any(|word| line.to_lowercase().contains(word)))
     }
 

@@ -6,14 +6,14 @@ use system_file::{CommandLine, Durability, InvariantSpec, Listing, Rule, node_nu
 use super::error::ConfigError;
 use super::installed::SearchPath;
 use super::roster::{Role, Roster};
-use super::{Described, bundled_roles, invariants, running, services};
+use super::{FileDefinedSystem, bundled_roles, invariants, running, services};
 use crate::cluster::clocks::{faketime, foreign_clock};
 use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::paths::is_program;
 use crate::settings::options::Disk;
 
-pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Error> {
+pub(super) fn plan(system: &FileDefinedSystem, roster: &Roster, plan: &Plan) -> Result<(), Error> {
     reject_bugs_and_lossy_disks(&system.file.name, plan)?;
     running::check(roster, plan)?;
     if system.services.is_some() {
@@ -51,7 +51,7 @@ fn reject_bugs_and_lossy_disks(name: &str, plan: &Plan) -> Result<(), Error> {
 }
 
 /// Rejects references to nodes and roles that don't exist in this run.
-fn references(system: &Described, roster: &Roster) -> Result<(), ConfigError> {
+fn references(system: &FileDefinedSystem, roster: &Roster) -> Result<(), ConfigError> {
     let primary = system.file.primary;
     let client_nodes = &roster.roles[roster.client_role].nodes;
     if !client_nodes.contains(&primary) {
@@ -90,7 +90,7 @@ fn references(system: &Described, roster: &Roster) -> Result<(), ConfigError> {
 
 /// Checks that the system's programs are installed. `needs` is checked first, because it has installation
 /// instructions.
-fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), ConfigError> {
+fn programs(system: &FileDefinedSystem, roster: &Roster, plan: &Plan) -> Result<(), ConfigError> {
     let path = SearchPath::with(&roster.path);
     // Skip a `needs` entry if the user supplies the program with `--bin`, or with a `--set` of the same name.
     let passed_on = || plan.nodes.settings.keys().filter(|name| !roster.options.contains_key(*name));

@@ -14,7 +14,7 @@ use crate::cluster::addresses::ClusterMap;
 use crate::cluster::custom_faults::CustomFault;
 use crate::cluster::interface::system::{Readiness, Stage};
 use crate::error::Error;
-use crate::systems::catalogue;
+use crate::systems::catalog;
 
 /// Unpacks the catalog files that commands need, and renders each node's templates.
 pub(super) fn write_files(
@@ -26,7 +26,7 @@ pub(super) fn write_files(
         if let Files::BuiltIn { name, .. } = files
             && files.needs_directory()
         {
-            let entry = catalogue::find(name).expect("built-in files are from the catalog");
+            let entry = catalog::find(name).expect("built-in files are from the catalog");
             let directory = files.directory(map.run_directory());
             entry.unpack(&directory).map_err(Error::file(&directory))?;
         }

@@ -6,7 +6,7 @@ use itertools::Itertools as _;
 use nemesis_net::Launch;
 use system_file::{CommandLine, Description, Durability, InvariantSpec, Listing, Rule};
 
-use super::Described;
+use super::FileDefinedSystem;
 use super::error::ConfigError;
 use super::launcher::Launcher;
 use super::roster::{Role, Roster};
@@ -21,7 +21,7 @@ use crate::registry;
 /// Binds the system file's invariants to the nodes of a cluster. Their commands use the placeholders of
 /// `launcher`. Each query must already have been validated with [`database`].
 pub(super) fn of_cluster(
-    system: &Described,
+    system: &FileDefinedSystem,
     roster: &Roster,
     map: &ClusterMap,
     launcher: &Launcher,
@@ -118,7 +118,7 @@ pub(super) fn may_query(file: &Description, role: &str) -> bool {
 /// Returns the role that an invariant's query runs on, with its SQL client and login. `on` is the role's
 /// name, and may be omitted if there is only one SQL role.
 pub(super) fn database<'a>(
-    system: &Described,
+    system: &FileDefinedSystem,
     roster: &'a Roster,
     on: Option<&str>,
 ) -> Result<(&'a Role, ForSql, Login), ConfigError> {

@@ -4,7 +4,8 @@
 //! Description ─ options and flags ─▶ Roster ─ addresses ─▶ a Launcher for each node
 //! ```
 //!
-//! [`Described`] presents the result as a [`System`]. `docs/testing/system-files.md` describes the format.
+//! [`FileDefinedSystem`] presents the result as a [`System`]. `docs/testing/system-files.md` describes the
+//! format.
 
 mod bundled_roles;
 mod check;
@@ -60,7 +61,7 @@ use crate::systems::Lookup;
 use crate::systems::compose::roles::Services;
 
 /// A system under test that is defined by a system file.
-pub(super) struct Described {
+pub(super) struct FileDefinedSystem {
     file: Description,
     /// True if the harness generated the file from a Compose file.
     is_inferred: bool,
@@ -94,8 +95,12 @@ impl Current {
     }
 }
 
-impl Described {
-    pub(super) fn new(mut file: Description, source: String, lookup: &Lookup) -> Result<Described, Error> {
+impl FileDefinedSystem {
+    pub(super) fn new(
+        mut file: Description,
+        source: String,
+        lookup: &Lookup,
+    ) -> Result<FileDefinedSystem, Error> {
         let project = file.compose.as_ref().map(Project::load).transpose()?;
         let services = project.map(|project| Services::complete(&mut file, project)).transpose()?;
         let roster = Roster::new(&file, None, &SetValues::new(), &Lookup::default());
@@ -115,7 +120,7 @@ impl Described {
         let faults = SupportedFaults::new(&file, &roster, &running, lookup.place);
         let spec = spec::of_file(&file, source, faults, &running, &*protocol);
         let current = Mutex::new(Current::of(roster, &running));
-        Ok(Described {
+        Ok(FileDefinedSystem {
             file,
             is_inferred: is_compose_file(&spec.source),
             lookup: lookup.clone(),
@@ -244,7 +249,7 @@ impl Described {
     }
 }
 
-impl System for Described {
+impl System for FileDefinedSystem {
     fn spec(&self) -> &SystemSpec {
         &self.spec
     }

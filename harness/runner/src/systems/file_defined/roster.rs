@@ -20,7 +20,7 @@ use crate::cluster::interface::system::System;
 use crate::paths::{is_file, is_program};
 use crate::registry::bundled;
 use crate::settings::options::{MAX_NODES, NetworkKind};
-use crate::systems::{Lookup, catalogue, load};
+use crate::systems::{Lookup, catalog, load};
 
 /// The maximum nesting depth of system files. Deeper nesting is treated as an include cycle.
 const MAX_DEPTH: usize = 4;
@@ -203,7 +203,7 @@ impl Roster {
         self.needs.append(&mut spec.needs);
         let Runs::System(name) = &spec.runs else { return self.push(spec, None) };
 
-        if let Some(entry) = catalogue::find(name) {
+        if let Some(entry) = catalog::find(name) {
             return self.include(spec, &entry.description(), settings, depth);
         }
         if is_file(name) {
@@ -212,7 +212,7 @@ impl Roster {
             return self.include(spec, &file, settings, depth);
         }
         let Some(system) = bundled().into_iter().find(|system| system.spec().name == *name) else {
-            let known = catalogue::names();
+            let known = catalog::names();
             let known = known.iter().map(String::as_str).collect_vec();
             let hint = match meant_by(name, &known) {
                 Some(near) => format!("did you mean `{near}`?"),

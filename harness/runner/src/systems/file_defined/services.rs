@@ -7,7 +7,7 @@ use std::sync::Arc;
 use nemesis::{Capability, Kind, NodeId};
 
 use super::roster::{Role, Roster};
-use super::{Described, client, invariants};
+use super::{FileDefinedSystem, client, invariants};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::protocol::Probe;
 use crate::cluster::plan::Plan;
@@ -43,7 +43,7 @@ pub(super) fn add_containers(
 /// Returns a more lenient probe for a Compose service, or `None` to use the protocol's default probe. For
 /// example, an SQL database that the run never queries doesn't have to accept the login.
 pub(super) fn probe(
-    system: &Described,
+    system: &FileDefinedSystem,
     role: &Role,
     is_client_role: bool,
     node: NodeId,

@@ -4,8 +4,8 @@ mod bugs;
 mod cache;
 mod checker;
 
-/// Returns the state limit for a search of correct code: `at_night` in nightly CI, and a twentieth of that
+/// Returns the state limit for a search of correct code: `nightly` in nightly CI, and a twentieth of that
 /// otherwise.
-fn states(at_night: u64) -> u64 {
-    if std::env::var_os("HARNESS_NIGHT").is_some() { at_night } else { at_night / 20 }
+fn states(nightly: u64) -> u64 {
+    if std::env::var_os("HARNESS_NIGHT").is_some() { nightly } else { nightly / 20 }
 }

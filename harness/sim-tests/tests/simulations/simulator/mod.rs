@@ -23,12 +23,12 @@ mod stored_seeds;
 mod watches;
 mod workloads;
 
-fn is_night() -> bool {
+fn is_nightly() -> bool {
     std::env::var_os("HARNESS_NIGHT").is_some()
 }
 
 /// Returns the number of seeds for a sweep of a correct system: `nightly` in nightly CI, and an eighth of
 /// that otherwise.
 fn seeds(nightly: u64) -> u64 {
-    if is_night() { nightly } else { nightly.div_ceil(8) }
+    if is_nightly() { nightly } else { nightly.div_ceil(8) }
 }

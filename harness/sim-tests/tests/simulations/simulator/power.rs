@@ -44,7 +44,7 @@ fn power_cut_during_disk_call_is_survived() {
         for (node, calls) in (1..).zip(&whole.disk_calls) {
             assert!(*calls > 100, "n{node} made only {calls} calls");
             for call in
-                (0..*calls).filter(|call| crate::simulator::is_night() || call % 3 == u64::from(node) % 3)
+                (0..*calls).filter(|call| crate::simulator::is_nightly() || call % 3 == u64::from(node) % 3)
             {
                 let run = cut(&plan, &settings, seed, node, call);
                 assert_eq!(

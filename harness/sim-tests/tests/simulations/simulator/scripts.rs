@@ -11,7 +11,7 @@ use sim::{Breach, NoScript, Plan, Shrunk, SimOutcome};
 use crate::simulator::stored_seeds::replay;
 
 /// Finds failures with this bug, and reduces them.
-fn minimized(bug: Bug, kinds: Vec<Kind>) -> impl Iterator<Item = Shrunk> {
+fn reduced(bug: Bug, kinds: Vec<Kind>) -> impl Iterator<Item = Shrunk> {
     let time_limit = Duration::from_secs(10);
     let plan = Plan { nodes: 3, kinds, time_limit, bugs: Bugs::of([bug]), ..Plan::default() };
     (0..500).filter_map(move |seed| {
@@ -47,7 +47,7 @@ fn bugs_of_the_core_are_reproduced_by_scripts() {
         (Bug::KeepConflict, Kind::Partition),
     ] {
         let mut found = 0;
-        for small in minimized(bug, vec![kind, Kind::Kill]).take(3) {
+        for small in reduced(bug, vec![kind, Kind::Kill]).take(3) {
             let SimOutcome::Broken(Breach::Invariant(violation)) = &small.recorded.result.outcome else {
                 panic!("{bug}: {}", small.recorded.result.outcome);
             };
@@ -69,7 +69,7 @@ fn bugs_of_the_core_are_reproduced_by_scripts() {
 #[test]
 #[ignore = "night: a search"]
 fn failure_of_a_disk_has_no_script() {
-    let mut runs = minimized(Bug::IgnoreFailedSync, vec![Kind::FailedSync, Kind::Kill]);
+    let mut runs = reduced(Bug::IgnoreFailedSync, vec![Kind::FailedSync, Kind::Kill]);
     let small = runs.next().expect("some run fails");
     let script = small.script(&AtomicBool::new(false));
     assert!(matches!(script, Err(NoScript::NothingBroken | NoScript::NotInCore)), "{script:?}");

@@ -20,7 +20,7 @@ fn seed_of_a_search_repeats_its_failure() {
 
 #[test]
 fn control_has_no_false_alarm() {
-    let budget = Duration::from_mins(if crate::simulator::is_night() { 12 } else { 3 });
+    let budget = Duration::from_mins(if crate::simulator::is_nightly() { 12 } else { 3 });
     let plans = plans(Visibility::WhiteBox);
     let control = control(&plans, 0, budget, &mut |_| {}, &AtomicBool::new(false));
     let alarm = false_alarm(&control, &plans);

@@ -251,24 +251,24 @@ impl Simulated for Events {
         outcome: replica::CallOutcome<Reply>,
         responder: Option<Responder<'_, Store>>,
     ) -> Result<Next<Self>, InvalidResponse> {
-        let is_look = matches!(open, Open::Looking { .. });
+        let is_read = matches!(open, Open::Looking { .. });
         let reply = match outcome {
             replica::CallOutcome::Done(reply) => reply,
             // A failed call normally means that the op had no effect. But if the call was the read that
             // follows a rejected append, the append's outcome is still unknown.
-            replica::CallOutcome::Failed(why) if !is_look => {
+            replica::CallOutcome::Failed(why) if !is_read => {
                 return Ok(Next::Over(Outcome::Fail(why.to_string())));
             }
             replica::CallOutcome::Failed(why) => return Ok(Next::Over(Outcome::Info(why.to_string()))),
             replica::CallOutcome::Unknown(why) => {
-                return Ok(Next::Over(unanswered(changes || is_look, why.to_string())));
+                return Ok(Next::Over(unanswered(changes || is_read, why.to_string())));
             }
             other => return Err(InvalidResponse(format!("{other:?}"))),
         };
         // Treat the call as unanswered if the server process has exited, because it can no longer read the
         // events from its files.
         if matches!(reply, Reply::View(_)) && responder.is_none() {
-            return Ok(Next::Over(unanswered(changes || is_look, "the connection broke".to_owned())));
+            return Ok(Next::Over(unanswered(changes || is_read, "the connection broke".to_owned())));
         }
         let archive = Archive::new(OnDisk::new(responder.map(|responder| responder.disk)));
         let ret = match (op, open, reply) {
@@ -320,7 +320,7 @@ impl Simulated for Events {
             Ok(ret) => Outcome::Ok(ret),
             // The read that checks whether a rejected append had already been applied failed, so the append's
             // outcome is unknown.
-            Err(Ok(Outcome::Fail(why))) if is_look => Outcome::Info(why),
+            Err(Ok(Outcome::Fail(why))) if is_read => Outcome::Info(why),
             Err(outcome) => outcome?,
         }))
     }

@@ -32,7 +32,7 @@ impl OnDisk {
         OnDisk { disk: disk.cloned(), sums, unreadable, index }
     }
 
-    fn look(&self, number: u64, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+    fn read_bytes(&self, number: u64, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         let found = self.disk.as_ref().and_then(|disk| disk.peek(&file_name(number), offset, length));
         found.ok_or_else(|| io::ErrorKind::NotFound.into())
@@ -47,7 +47,7 @@ impl OnDisk {
             .as_ref()
             .and_then(|disk| disk.length(&file_name(number)))
             .ok_or(io::ErrorKind::NotFound)?;
-        let sums = Rc::new(Sums::read(length, |offset, length| self.look(number, offset, length))?);
+        let sums = Rc::new(Sums::read(length, |offset, length| self.read_bytes(number, offset, length))?);
         self.sums.borrow_mut().insert(number, Rc::clone(&sums));
         Ok(sums)
     }
@@ -55,8 +55,8 @@ impl OnDisk {
 
 impl Files for OnDisk {
     fn read(&self, number: u64, offset: u64, length: usize) -> Result<Bytes, Damaged> {
-        let look = |offset, length| self.look(number, offset, length);
-        let part = self.sums(number).and_then(|sums| sums.part(offset, length, look));
+        let read = |offset, length| self.read_bytes(number, offset, length);
+        let part = self.sums(number).and_then(|sums| sums.part(offset, length, read));
         part.map_err(|why| {
             self.unreadable.borrow_mut().push(number);
             Damaged::new(number, why.to_string())

@@ -37,7 +37,7 @@ pub(crate) fn call(request: Request) -> Call {
         Request::Range(keys) => Call::Read(Query::Range(Range::of(run(keys)))),
         Request::Put(change) => write(&Command::Put(put(change))),
         Request::Txn(asked) => match ReadOnly::new(txn(asked)) {
-            Ok(look) => Call::Read(Query::Txn(look)),
+            Ok(read) => Call::Read(Query::Txn(read)),
             Err(change) => write(&Command::Txn(change)),
         },
         Request::Grant(lease, seconds) => {

@@ -1,7 +1,7 @@
 //! The entries of the command table.
 
 use super::{
-    ADDS, ALL_BUT_FIRST, ALL_BUT_LAST, ALL_KEYS, AT_ONCE, BLOCKS, COLLECTION, COUNTED_KEYS, Combine, FAST,
+    ADDS, ALL_BUT_FIRST, ALL_BUT_LAST, ALL_KEYS, BLOCKS, COLLECTION, COUNTED_KEYS, Combine, FAST, IMMEDIATE,
     NO_AUTH, NO_KEY, NO_MULTI, NO_SCRIPT, ONE_KEY, PAIRS, PUBSUB, READS, Runner, SECOND, STREAM, STREAM_READ,
     Spec, TWO_KEYS, WRITES, spec, store,
 };
@@ -91,11 +91,11 @@ pub const TABLE: &[Spec] = &[
     store("ping", -1, NO_KEY, FAST, databases::ping),
     store("time", 1, NO_KEY, FAST, databases::time),
     // Transactions and scripts
-    spec("discard", 1, NO_KEY, AT_ONCE, Runner::Transaction),
-    spec("exec", 1, NO_KEY, AT_ONCE, Runner::Transaction),
-    spec("multi", 1, NO_KEY, AT_ONCE, Runner::Transaction),
+    spec("discard", 1, NO_KEY, IMMEDIATE, Runner::Transaction),
+    spec("exec", 1, NO_KEY, IMMEDIATE, Runner::Transaction),
+    spec("multi", 1, NO_KEY, IMMEDIATE, Runner::Transaction),
     spec("unwatch", 1, NO_KEY, NO_SCRIPT, Runner::Transaction),
-    spec("watch", -2, ALL_KEYS, AT_ONCE, Runner::Transaction),
+    spec("watch", -2, ALL_KEYS, IMMEDIATE, Runner::Transaction),
     spec("eval", -3, NO_KEY, COUNTED_KEYS | NO_SCRIPT, Runner::Script),
     spec("eval_ro", -3, NO_KEY, COUNTED_KEYS | NO_SCRIPT | READS, Runner::Script),
     spec("evalsha", -3, NO_KEY, COUNTED_KEYS | NO_SCRIPT, Runner::Script),
@@ -112,10 +112,10 @@ pub const TABLE: &[Spec] = &[
     spec("function", -2, NO_KEY, NO_SCRIPT, Runner::Server),
     spec("hello", -1, NO_KEY, NO_SCRIPT | NO_AUTH, Runner::Server),
     spec("info", -1, NO_KEY, 0, Runner::Server),
-    spec("quit", -1, NO_KEY, AT_ONCE | NO_AUTH, Runner::Server),
+    spec("quit", -1, NO_KEY, IMMEDIATE | NO_AUTH, Runner::Server),
     spec("readonly", 1, NO_KEY, FAST, Runner::Server),
     spec("readwrite", 1, NO_KEY, FAST, Runner::Server),
-    spec("reset", 1, NO_KEY, AT_ONCE | NO_AUTH, Runner::Server),
+    spec("reset", 1, NO_KEY, IMMEDIATE | NO_AUTH, Runner::Server),
     spec("select", 2, NO_KEY, FAST, Runner::Server),
     spec("slowlog", -2, NO_KEY, 0, Runner::Server),
     spec("subscribe", -2, NO_KEY, SUBSCRIBES, Runner::Server),

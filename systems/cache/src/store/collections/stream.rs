@@ -41,7 +41,7 @@ impl StreamId {
     /// last ID. The two items replace the old trailer.
     pub(in crate::store) fn entry_and_trailer(self, fields: &[&[u8]]) -> [Vec<u8>; 2] {
         let mut entry = self.to_bytes().to_vec();
-        reply::texts(&mut entry, fields);
+        reply::strings(&mut entry, fields);
         [entry, self.to_bytes().to_vec()]
     }
 }

@@ -49,7 +49,7 @@ pub(crate) fn ping(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 #[expect(clippy::unnecessary_wraps, reason = "all commands have this type")]
 pub(crate) fn time(call: &mut Call<'_, '_>, _: &[&[u8]]) -> Done {
     let now = call.context.now.0;
-    reply::texts(call.out().out, &[now / 1000, now % 1000 * 1000].map(|number| number.to_string()));
+    reply::strings(call.out().out, &[now / 1000, now % 1000 * 1000].map(|number| number.to_string()));
     Ok(())
 }
 

@@ -143,13 +143,13 @@ pub(crate) fn hgetall(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 
 pub(crate) fn hkeys(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (fields, out) = call.hash(Call::read, arguments[0])?;
-    reply::texts(out.out, &fields.iter().map(|(field, _)| field).collect::<Vec<_>>());
+    reply::strings(out.out, &fields.iter().map(|(field, _)| field).collect::<Vec<_>>());
     Ok(())
 }
 
 pub(crate) fn hvals(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (fields, out) = call.hash(Call::read, arguments[0])?;
-    reply::texts(out.out, &fields.iter().map(|(_, value)| value).collect::<Vec<_>>());
+    reply::strings(out.out, &fields.iter().map(|(_, value)| value).collect::<Vec<_>>());
     Ok(())
 }
 
@@ -165,7 +165,7 @@ pub(crate) fn hscan(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     reply::cursor(out.out, range.start);
     let found =
         range.filter_map(|index| fields.at(index)).filter(|(field, _)| pattern::matches(pattern, field));
-    reply::texts(out.out, &found.flat_map(<[_; 2]>::from).collect::<Vec<_>>());
+    reply::strings(out.out, &found.flat_map(<[_; 2]>::from).collect::<Vec<_>>());
     Ok(())
 }
 
@@ -184,9 +184,9 @@ pub(crate) fn hrandfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         _ => return Err(CommandError::Syntax),
     };
     let (fields, out) = call.hash(Call::read, arguments[0])?;
-    let texts =
+    let strings =
         |index| fields.at(index).into_iter().flat_map(<[_; 2]>::from).take(1 + usize::from(with_values));
-    let size = |index| texts(index).map(<[u8]>::len).sum();
+    let size = |index| strings(index).map(<[u8]>::len).sum();
     let positions = sample.check_size(fields.len(), size)?.positions(fields.len());
     let is_nested = with_values && out.speaks_resp3;
     reply::list(out.out, if with_values && !is_nested { 2 * positions.len() } else { positions.len() });
@@ -194,7 +194,7 @@ pub(crate) fn hrandfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         if is_nested {
             reply::list(out.out, 2);
         }
-        texts(index).for_each(|text| reply::text(out.out, text));
+        strings(index).for_each(|text| reply::text(out.out, text));
     }
     Ok(())
 }

@@ -29,7 +29,7 @@ use self::output::Output;
 use self::report::{Allowed, Report};
 use super::state;
 use crate::client::print;
-use crate::files::Shelf;
+use crate::files::EventFiles;
 use crate::projections::StateFiles;
 
 const AFTER_HELP: &str = "\
@@ -122,8 +122,8 @@ impl Scavenge {
     fn rewrite(&self, mut registry: Registry, output: Option<&Output>) -> Result<(Store, Report), Error> {
         let store = state::read(&self.old.join(state::FILE)).map_err(Error::State)?;
         let view = store.view();
-        let shelf = Shelf::new(&self.old);
-        let archive = shelf.archive();
+        let event_files = EventFiles::new(&self.old);
+        let archive = event_files.archive();
         let damaged = |fault| Error::Check(self.old.clone(), fault);
 
         // Verify the old files first. The rewritten files get new hashes, which would hide existing
@@ -173,7 +173,7 @@ fn verify(store: &Store, directory: &Path, registry: Registry) -> Result<(), Err
     let progress = progress_bar("verifying", view.event_count());
     let result = projections::verify::check(
         view.clone(),
-        Shelf::new(directory).archive(),
+        EventFiles::new(directory).archive(),
         &StateFiles::new(directory),
         (registry, &BTreeMap::new()),
         |position| {

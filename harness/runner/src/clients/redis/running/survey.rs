@@ -56,21 +56,21 @@ async fn find_listeners(session: &mut Session<'_>, info: &Fields, database: &str
     if patterns == 0 && info.number("pubsub_channels") == Some(0) {
         return;
     }
-    let setting = texts(session, "CONFIG GET notify-keyspace-events").await.and_then(|mut pair| pair.pop());
+    let setting = strings(session, "CONFIG GET notify-keyspace-events").await.and_then(|mut pair| pair.pop());
     if setting.as_ref().is_some_and(|classes| !classes.contains(['K', 'E'])) {
         return;
     }
 
     let database: u64 = database.parse().unwrap_or_default();
-    let channels = texts(session, &format!("PUBSUB CHANNELS __keyevent@{database}__:*")).await;
-    let remedy = "would be notified about the test keys; use another";
+    let channels = strings(session, &format!("PUBSUB CHANNELS __keyevent@{database}__:*")).await;
+    let fix = "would be notified about the test keys; use another";
     for channel in channels.iter().flatten() {
-        survey.hazards.push(format!("the subscribers of `{channel}` {remedy} database"));
+        survey.hazards.push(format!("the subscribers of `{channel}` {fix} database"));
     }
     if patterns > 0 && setting.is_some() {
         survey
             .hazards
-            .push(format!("`notify-keyspace-events` is on, and subscribers of a pattern {remedy} server"));
+            .push(format!("`notify-keyspace-events` is on, and subscribers of a pattern {fix} server"));
     } else if patterns > 0 || channels.is_none() {
         survey.doubts.push(
             "it has subscribers, and this user cannot see whether they receive keyspace notifications"
@@ -125,7 +125,7 @@ fn field<'a>(reply: &'a Reply, name: &str) -> Option<&'a Reply> {
 }
 
 /// Runs a command that returns a list of strings. Returns `None` on any error, such as a missing permission.
-async fn texts(session: &mut Session<'_>, command: &str) -> Option<Vec<String>> {
+async fn strings(session: &mut Session<'_>, command: &str) -> Option<Vec<String>> {
     let Ok(Reply::List(items)) = session.call(&words(command)).await else { return None };
     items.iter().map(text).collect()
 }

@@ -51,12 +51,12 @@ impl Listing {
         }
         let Some(first) = rows.first() else { return Ok(Listing { source, ..Listing::default() }) };
         let column = value_column(first, rule)?;
-        let texts = || rows.iter().filter_map(|row| row[column].1.as_deref());
+        let strings = || rows.iter().filter_map(|row| row[column].1.as_deref());
         Ok(Listing {
             source,
-            counts: texts().map(Id::from_text).counts(),
-            entries: texts().count(),
-            example: texts().next_back().map(|text| quote(&first[column].0, text, secrets)),
+            counts: strings().map(Id::from_text).counts(),
+            entries: strings().count(),
+            example: strings().next_back().map(|text| quote(&first[column].0, text, secrets)),
             ..Listing::default()
         })
     }

@@ -119,7 +119,7 @@ impl Entry {
     }
 
     fn files(&self) -> Files {
-        Files::BuiltIn { name: self.name, texts: self.files }
+        Files::BuiltIn { name: self.name, contents: self.files }
     }
 
     /// Writes the entry's files to a directory, and creates the directory if necessary.
