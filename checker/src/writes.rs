@@ -36,7 +36,11 @@ impl Writes {
     /// Measures the writes of a long run that kept only some keys in memory. `history` has the ops of those
     /// keys, and `totals` has the counts for the rest.
     pub fn with_totals(history: &History<Untyped<'_>, ()>, is_invalid: bool, totals: &Totals) -> Writes {
-        Writes::new(&totals.complete(Loss::of(history, is_invalid)), totals.longest_outage(), is_invalid)
+        Writes::new(
+            &totals.complete(Loss::from_history(history, is_invalid)),
+            totals.longest_outage(),
+            is_invalid,
+        )
     }
 
     fn new(loss: &Loss, outage: Option<Outage>, is_invalid: bool) -> Writes {

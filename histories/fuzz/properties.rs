@@ -18,7 +18,7 @@ fn check_detected(bytes: &[u8]) {
     check_untimed(bytes);
     let Some(format) = format else { return };
     let ahead: Vec<_> = opening.into_reader::<Plain>(format).ahead().collect();
-    let straight: Vec<_> = Reader::<_, Plain>::of(format, bytes).collect();
+    let straight: Vec<_> = Reader::<_, Plain>::with_format(format, bytes).collect();
     // Format detection and read-ahead must yield the same lines as a plain reader.
     assert_eq!(format!("{ahead:?}"), format!("{straight:?}"));
     assert!(first_f.is_none() || !straight.is_empty());
@@ -51,7 +51,7 @@ fn check_format(format: Format, bytes: &[u8]) {
 
 fn check_positions<O: Operation>(format: Format, reading: Reading, bytes: &[u8]) {
     let decoded = decode(bytes);
-    let mut reader = Reader::<_, O>::of(format, bytes).by(reading);
+    let mut reader = Reader::<_, O>::with_format(format, bytes).by(reading);
     for line in reader.by_ref() {
         let Err(ReadError { line, column, what }) = line else { continue };
         let text = decoded.split(|&byte| byte == b'\n').zip(1..).find(|(_, number)| *number == line);
@@ -94,13 +94,13 @@ fn decode(bytes: &[u8]) -> Vec<u8> {
 fn check_exports(format: Format, reading: Reading, bytes: &[u8]) {
     let (mut ours, mut edn) = (Writer::<_, Plain>::new(Vec::new()), Writer::<_, Plain>::edn(Vec::new()));
     let mut lines = 0;
-    for line in Reader::<_, Plain>::of(format, bytes).by(reading).map_while(Result::ok) {
+    for line in Reader::<_, Plain>::with_format(format, bytes).by(reading).map_while(Result::ok) {
         ours.line(line.clone()).expect("the writer accepts every line that a reader returns");
         edn.line(line).expect("the writer accepts every line that a reader returns");
         lines += 1;
     }
     for (format, written) in [(Format::JsonLines, ours.into_inner()), (Format::JepsenEdn, edn.into_inner())] {
-        let read = Reader::<_, Plain>::of(format, written.as_slice()).collect::<Result<Vec<_>, _>>();
+        let read = Reader::<_, Plain>::with_format(format, written.as_slice()).collect::<Result<Vec<_>, _>>();
         assert_eq!(read.map(|read| read.len()).map_err(|error| error.to_string()), Ok(lines));
     }
 }

@@ -146,12 +146,12 @@ pub enum Flaw {
 impl<R: BufRead, O: Operation> Reader<R, O> {
     /// Reads our own format, JSON lines.
     pub fn new(from: R) -> Reader<R, O> {
-        Reader::of(Format::JsonLines, from)
+        Reader::with_format(Format::JsonLines, from)
     }
 
     /// Creates a reader for a history in the given format.
-    pub fn of(format: Format, from: R) -> Reader<R, O> {
-        let mut records = Records::of(format, from);
+    pub fn with_format(format: Format, from: R) -> Reader<R, O> {
+        let mut records = Records::with_format(format, from);
         let keys = Keys::new();
         records.parser = O::TXN.map(|_| StepParser::new(keys.clone()));
         Reader {

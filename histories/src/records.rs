@@ -61,7 +61,7 @@ enum Source<R> {
 }
 
 impl<R: BufRead> Records<R> {
-    pub(crate) fn of(format: Format, from: R) -> Records<R> {
+    pub(crate) fn with_format(format: Format, from: R) -> Records<R> {
         let from = input::normalized(from);
         let from = match format {
             Format::JepsenEdn => Source::Edn { from: DatumStream::new(from), decoder: Decoder::default() },

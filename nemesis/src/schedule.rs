@@ -144,7 +144,7 @@ impl Schedule {
     /// Deterministically generates a schedule of overlapping faults that ends by `limit`, for a cluster of
     /// this size.
     pub fn overlapping(seed: u64, kinds: &[Kind], nodes: usize, limit: Time) -> Schedule {
-        RandomFaults::of(kinds.to_vec()).draw(seed, nodes, limit).into()
+        RandomFaults::from_kinds(kinds.to_vec()).draw(seed, nodes, limit).into()
     }
 
     /// Returns the fault and target of each explicit step.

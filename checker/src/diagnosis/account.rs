@@ -146,7 +146,9 @@ impl Evidence<'_> {
     fn is_lock_held_twice(&self, witness: &Witness) -> bool {
         let is_about_holds = witness.ops.iter().all(|op| op.f == "acquire");
         is_about_holds
-            && Holds::of(self.history).overlapping().any(|hold| hold.from.index == witness.prefix_ends)
+            && Holds::from_history(self.history)
+                .overlapping()
+                .any(|hold| hold.from.index == witness.prefix_ends)
     }
 
     /// Creates an [`Account`] of a contradiction between `ops`, with only a headline. The caller adds the

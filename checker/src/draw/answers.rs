@@ -62,7 +62,7 @@ struct Answer {
 
 impl<'a> Answers<'a> {
     /// Measures a history.
-    pub(super) fn of(
+    pub(super) fn measure(
         history: &History<Untyped<'_>, ()>,
         assessment: &'a Assessment,
         options: &FigureOptions<'a>,
@@ -94,7 +94,7 @@ impl<'a> Answers<'a> {
             loss,
             outage: start.and(outage),
             totals,
-            holds: Holds::of(history),
+            holds: Holds::from_history(history),
             faults,
             leaders: leaders.collect(),
         }

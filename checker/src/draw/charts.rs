@@ -146,7 +146,7 @@ mod tests {
             leaders: &[],
             totals: None,
         };
-        let drawn = charts(&history, &Answers::of(&history.untyped(), &valid, &options));
+        let drawn = charts(&history, &Answers::measure(&history.untyped(), &valid, &options));
 
         let columns = drawn["columns"].as_array().unwrap();
         let counts = |place: usize| {

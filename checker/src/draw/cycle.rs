@@ -67,7 +67,7 @@ struct Step {
 
 impl Figure {
     /// Builds the figure. Returns `None` unless the checker has found a cycle of transactions.
-    pub(super) fn of(assessment: &Assessment) -> Option<Figure> {
+    pub(super) fn from_assessment(assessment: &Assessment) -> Option<Figure> {
         let witness = assessment.witness()?;
         let anomaly = assessment.isolation_anomaly.as_ref()?;
         let is_by_cases = anomaly.premise.is_some();
@@ -98,7 +98,7 @@ fn nodes(witness: &Witness, edges: &[Dependency], is_case: bool, names: &Names) 
     };
     let transactions: Vec<Named<'_>> = edges.iter().map(named).collect::<Option<_>>()?;
     let cause =
-        |place: usize| Cause::of(&edges[place].kind, transactions[place], transactions[(place + 1) % count]);
+        |place: usize| Cause::new(&edges[place].kind, transactions[place], transactions[(place + 1) % count]);
     let causes: Vec<Cause> = (0..count).map(cause).collect();
 
     let node = |place: usize| {
@@ -129,7 +129,7 @@ struct Cause {
 }
 
 impl Cause {
-    fn of(kind: &DependencyKind, (one, earlier): Named<'_>, (next, later): Named<'_>) -> Cause {
+    fn new(kind: &DependencyKind, (one, earlier): Named<'_>, (next, later): Named<'_>) -> Cause {
         let without_key = |why, text| Cause { why, text, steps: [None, None] };
         let (why, whole_key) = match kind {
             DependencyKind::WriteWrite(key) => (Why::Write, key),

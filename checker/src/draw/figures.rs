@@ -121,8 +121,8 @@ impl Figures {
     ) -> Figures {
         let verdict = &assessment.verdict;
         let witness = assessment.witness();
-        let answers = Answers::of(history, assessment, options);
-        let cycle = cycle::Figure::of(assessment);
+        let answers = Answers::measure(history, assessment, options);
+        let cycle = cycle::Figure::from_assessment(assessment);
         let drawn = timeline::choose(history, witness, options.highlight.time());
         let anomaly = options.diagnosis.reports().first().filter(|main| !main.witness().ops.is_empty());
         let proof = match anomaly {

@@ -103,7 +103,7 @@ pub(super) fn figure<O: Operation>(
     drawn: &Drawn,
     answers: &Answers<'_>,
 ) -> Value {
-    let lanes = Lanes::of(history, drawn, answers.names);
+    let lanes = Lanes::from_history(history, drawn, answers.names);
     let shown = witness.map_or(&[][..], |witness| &witness.ops);
     let orders = match verdict {
         Verdict::Valid { linearization: Some(linearization), .. } => orders(linearization, history, drawn),
@@ -175,7 +175,7 @@ struct Lanes {
 }
 
 impl Lanes {
-    fn of<O: Operation>(history: &History<O, O::Ret>, drawn: &Drawn, names: &Names) -> Lanes {
+    fn from_history<O: Operation>(history: &History<O, O::Ret>, drawn: &Drawn, names: &Names) -> Lanes {
         let ops = drawn.ops.iter().map(|&place| &history.attempts[place]);
         let all: FxHashMap<Process, Option<NodeId>> = ops.map(|op| (op.process, op.node)).collect();
         let mut sorted: Vec<(Option<NodeId>, Process)> =

@@ -84,7 +84,7 @@ impl Totals {
     /// Counts the writes of a key whose ops won't be passed to the report. `history` must contain all ops of
     /// that key.
     pub fn omit_key(&mut self, history: &History<Untyped<'_>, ()>) {
-        let loss = Loss::of(history, false);
+        let loss = Loss::from_history(history, false);
         self.omitted_keys += 1;
         self.omitted_writes += loss.acknowledged;
         self.omitted_kept += loss.kept;

@@ -8,7 +8,7 @@ use crate::{bank, counter, events, log, register, set};
 /// Returns the write counts `[acknowledged, kept, doubtful, lost]` of the script, treating the run as
 /// invalid.
 fn counts<O: Operation>(script: &Script) -> [usize; 4] {
-    let loss = Loss::of(&script.history::<O>().untyped(), true);
+    let loss = Loss::from_history(&script.history::<O>().untyped(), true);
     [loss.acknowledged, loss.kept, loss.doubtful, loss.lost]
 }
 
@@ -20,7 +20,7 @@ fn set_loses_only_acknowledged_adds() {
     script.op([4, 5], "info", "add", &json!(3)).op([6, 7], "fail", "add", &json!(4));
     script.recover(7).op([8, 9], "ok", "read", &json!([1]));
     assert_eq!(counts::<set::Op>(&script), [2, 1, 0, 1]);
-    let loss = Loss::of(&script.history::<set::Op>().untyped(), false);
+    let loss = Loss::from_history(&script.history::<set::Op>().untyped(), false);
     assert_eq!((loss.moments[0].time, loss.keys, loss.is_exact()), (3 * SECOND, 1, true));
 }
 
@@ -70,8 +70,8 @@ fn transaction_is_lost_once_and_only_in_an_invalid_run() {
     script.op([2, 3], "ok", "txn", &json!([["append", "x", 2], ["append", 9, 3]]));
     script.recover(3).op([4, 5], "ok", "txn", &json!([["r", 9, null], ["r", "x", [1]]]));
     assert_eq!(counts::<Txn>(&script), [2, 1, 0, 1]);
-    assert_eq!(Loss::of(&script.history::<Txn>().untyped(), true).keys, 2);
-    let valid = Loss::of(&script.history::<Txn>().untyped(), false);
+    assert_eq!(Loss::from_history(&script.history::<Txn>().untyped(), true).keys, 2);
+    let valid = Loss::from_history(&script.history::<Txn>().untyped(), false);
     assert_eq!((valid.doubtful, valid.lost), (1, 0), "most isolation levels allow a stale read");
 }
 
@@ -125,8 +125,11 @@ fn log_is_compared_only_with_a_read_from_its_start() {
             {{"process":0,"type":"invoke","f":"read","value":{offset}}}
             {{"process":0,"type":"ok","f":"read","value":{offset},"result":[]}}"#
         );
-        Loss::of(&history::Reader::<_, log::Op>::new(text.as_bytes()).read_all().unwrap().untyped(), true)
-            .lost
+        Loss::from_history(
+            &history::Reader::<_, log::Op>::new(text.as_bytes()).read_all().unwrap().untyped(),
+            true,
+        )
+        .lost
     };
     assert_eq!([after(0), after(1)], [1, 0]);
 }

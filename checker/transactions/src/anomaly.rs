@@ -159,7 +159,7 @@ impl Kind {
     }
 
     /// Classifies a cycle. `process` maps a transaction to the process that ran it.
-    pub(crate) fn of(cycle: &[Step], process: impl Fn(Node) -> Process) -> Kind {
+    pub(crate) fn from_cycle(cycle: &[Step], process: impl Fn(Node) -> Process) -> Kind {
         let step = |place: usize| cycle[place % cycle.len()];
         let replaced = |place: &usize| step(*place).why == Why::Replaced;
         let places = 0..cycle.len();
@@ -212,7 +212,7 @@ mod tests {
     fn kind(steps: &[(u64, Why)]) -> &'static str {
         let step = |(transaction, (_, why)): (Node, &(u64, Why))| Step { transaction, why: *why, key: 0 };
         let cycle: Vec<Step> = (0..).zip(steps).map(step).collect();
-        Kind::of(&cycle, |transaction| Process(steps[transaction as usize].0)).name()
+        Kind::from_cycle(&cycle, |transaction| Process(steps[transaction as usize].0)).name()
     }
 
     #[test]

@@ -204,7 +204,7 @@ impl Check {
             let strict = Isolation::StrictSerializable.into();
             let order = meter.scope(|meter| {
                 meter.reserve(steps * (BYTES_PER_STEP_GREEDY + BYTES_PER_STEP_PACKED)).ok()?;
-                greedy::order(&Packed::of(transactions), meter)
+                greedy::order(&Packed::from_transactions(transactions), meter)
             });
             if let Some(order) =
                 order.filter(|order| replay::explains(order, transactions, strict, &self.initial))

@@ -91,7 +91,7 @@ pub(crate) fn find(graph: &Graph, transactions: &[&Transaction]) -> Vec<Anomaly>
             cycles.push(any(graph, &components[0], paths));
         }
         for cycle in cycles {
-            let kind = Kind::of(&cycle, |node| transactions[node as usize].process);
+            let kind = Kind::from_cycle(&cycle, |node| transactions[node as usize].process);
             let like = kind.without_time();
             // Skip a process or real-time cycle if a cycle of the same or a worse class is already known.
             if like == kind || found.iter().all(|known| like < known.kind.without_time()) {
@@ -107,7 +107,7 @@ pub(crate) fn among(paths: Paths, graph: &Graph, transactions: &[&Transaction]) 
     let (components, _) = graph.components(paths, &vec![true; graph.nodes() as usize]);
     let smallest = components.iter().min_by_key(|component| component.len()).expect("there is a cycle");
     let cycle = any(graph, smallest, paths);
-    let kind = Kind::of(&cycle, |node| transactions[node as usize].process);
+    let kind = Kind::from_cycle(&cycle, |node| transactions[node as usize].process);
     Anomaly { kind, evidence: Evidence::Cycle(cycle) }
 }
 

@@ -76,7 +76,7 @@ impl<'a> Searches<'a> {
         let steps = transactions.iter().map(|transaction| 1 + transaction.op.0.len()).sum();
         meter.reserve(steps * BYTES_PER_STEP)?;
         let Inferred { keys, edges, mut anomalies, ambiguous, accesses } =
-            Inferred::of(transactions, registers, initial);
+            Inferred::infer(transactions, registers, initial);
         let graph = edges.graph();
         anomalies.extend(cycles::find(&graph, transactions));
         let ambiguous = ambiguous.len();

@@ -85,7 +85,7 @@ pub(crate) enum Written {
 impl<'a> Inferred<'a> {
     /// Analyzes the transactions, assuming that every key starts as `initial`. Keys not in `registers` are
     /// lists.
-    pub(crate) fn of(
+    pub(crate) fn infer(
         transactions: &[&'a Transaction],
         registers: &FxHashSet<&Key>,
         initial: &Seen,

@@ -143,7 +143,7 @@ impl Packed {
     }
 
     /// Packs transactions that are already paired.
-    pub(crate) fn of(transactions: &[&Transaction]) -> Packed {
+    pub(crate) fn from_transactions(transactions: &[&Transaction]) -> Packed {
         let mut packed = Packed::default();
         for (place, one) in transactions.iter().enumerate() {
             packed.begin(one.process, one.node, one.key.clone(), &one.op, one.invoked);

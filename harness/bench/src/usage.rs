@@ -19,7 +19,7 @@ const TICK: Duration = Duration::from_millis(10);
 
 impl Usage {
     /// Sums the current usage of the processes. Fails if any has exited, because the total would be too low.
-    pub(crate) fn of(pids: &[u32]) -> io::Result<Usage> {
+    pub(crate) fn measure(pids: &[u32]) -> io::Result<Usage> {
         let mut sum = Usage::default();
         for pid in pids {
             sum.cpu += read(*pid, "stat", cpu)?;
@@ -73,8 +73,8 @@ mod tests {
     #[test]
     fn exited_process_is_an_error() {
         let this = std::process::id();
-        assert!(Usage::of(&[this]).unwrap().memory > 10_000);
-        let error = Usage::of(&[this, u32::MAX]).unwrap_err();
+        assert!(Usage::measure(&[this]).unwrap().memory > 10_000);
+        let error = Usage::measure(&[this, u32::MAX]).unwrap_err();
         assert!(error.to_string().contains(&u32::MAX.to_string()), "{error}");
     }
 }

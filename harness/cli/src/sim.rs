@@ -80,7 +80,7 @@ fn sweep(
         Ok(swept.add(seed, run.result))
     })?;
 
-    let report = output::Report::of(arguments, &swept, started.elapsed(), &series.summary());
+    let report = output::Report::new(arguments, &swept, started.elapsed(), &series.summary());
     let mut failure = None;
     if let Some((seed, run, first)) = &failed {
         let found = failure.insert(failure::investigate(arguments, &arguments.out, *seed, run, first)?);

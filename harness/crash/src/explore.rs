@@ -83,7 +83,7 @@ pub(crate) struct Example {
 }
 
 impl Example {
-    pub(crate) fn of(group: &Group, recording: &Recording) -> Example {
+    pub(crate) fn new(group: &Group, recording: &Recording) -> Example {
         let point = recording.replay().until(group.state.ops);
         let crash = point.files.crash();
         let picks = group.state.loss.picks(&crash);

@@ -192,7 +192,7 @@ fn examine_failure(
 ) -> Result<Finding, CliError> {
     let recording = &recorded.recording;
     let checker = explorer.checker;
-    let example = Example::of(group, recording);
+    let example = Example::new(group, recording);
     let mut finding =
         Finding { example, states: group.states, is_certain: false, fix: SuggestedFix::NotSearched };
     if group.check_failure.is_undecided {

@@ -212,7 +212,7 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, CliEr
         let case = Case::replaying(&case.settings, &record);
         results.remarks.extend(of_seed.drawn_settings(&case));
         if matches!(results.verdict, crate::driver::DriverVerdict::Invalid(_)) && !case.ops().is_empty() {
-            let path = CaseFile::of(&of_seed, &case).write(&directory)?;
+            let path = CaseFile::new(&of_seed, &case).write(&directory)?;
             results.remarks.push(format!(
                 "to reduce this run, add `--replay {path} --shrink`; that is much faster without --real-time"
             ));

@@ -23,7 +23,7 @@ const TAG: u64 = 0xff;
 
 impl Handle {
     /// The handle of `value`, with `tag` in its low bits.
-    pub(crate) fn of(value: &impl Hash, tag: u8) -> Handle {
+    pub(crate) fn from_value(value: &impl Hash, tag: u8) -> Handle {
         let mut mixer = Mixer::default();
         value.hash(&mut mixer);
         Handle(mixer.finish() & !TAG | u64::from(tag))
@@ -138,7 +138,7 @@ impl<T: Hash + Eq> Pool<T> {
 
     /// Stores `value` if it is new, and returns its handle with `tag` in the low bits.
     pub(crate) fn intern(&self, value: T, tag: u8) -> Handle {
-        let handle = Handle::of(&value, tag);
+        let handle = Handle::from_value(&value, tag);
         match self.0.get(&handle) {
             Some(kept) => assert!(*kept == value, "two values have the same handle"),
             None => self.insert(handle, value),
@@ -229,7 +229,8 @@ mod tests {
 
     #[test]
     fn handles_of_similar_values_differ_in_many_bits() {
-        let handles: Vec<u64> = (0..1000_u64).map(|number| Handle::of(&(number, 1_u8), 0).0).collect();
+        let handles: Vec<u64> =
+            (0..1000_u64).map(|number| Handle::from_value(&(number, 1_u8), 0).0).collect();
         for pair in handles.windows(2) {
             let moved = (pair[0] ^ pair[1]).count_ones();
             assert!((10..=46).contains(&moved), "{moved} of 56 bits");

@@ -12,7 +12,7 @@ impl Variation {
     pub const FLAGS: [&str; 4] = ["nodes", "workload", "disk", "isolation"];
 
     /// Creates a variation from each setting's name and possible values.
-    pub fn of(settings: &[(&str, &[&str])]) -> Variation {
+    pub fn from_settings(settings: &[(&str, &[&str])]) -> Variation {
         let owned = |values: &[&str]| values.iter().map(ToString::to_string).collect();
         Variation(settings.iter().map(|(name, values)| ((*name).to_owned(), owned(values))).collect())
     }

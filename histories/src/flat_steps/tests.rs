@@ -14,7 +14,7 @@ fn outcome(mut reader: Reader<&[u8], Txn>) -> String {
 }
 
 fn assert_agreement(format: Format, text: &str) {
-    let reader = || Reader::<_, Txn>::of(format, text.as_bytes());
+    let reader = || Reader::<_, Txn>::with_format(format, text.as_bytes());
     let general = outcome(reader().without_step_parser());
     assert_eq!(outcome(reader()), general, "{text}");
     assert_eq!(outcome(reader().ahead_on(2)), general, "{text}");
@@ -97,7 +97,7 @@ fn parsers_agree_after_single_edit() {
         for at in (text.find('\n').unwrap()..text.len()).step_by(step) {
             for (piece, skipped) in PIECES.iter().flat_map(|piece| [(piece, 0), (piece, 1)]) {
                 let changed = format!("{}{piece}{}", &text[..at], &text[at + skipped..]);
-                let reader = || Reader::<_, Txn>::of(format, changed.as_bytes());
+                let reader = || Reader::<_, Txn>::with_format(format, changed.as_bytes());
                 assert_eq!(outcome(reader()), outcome(reader().without_step_parser()), "{changed}");
             }
         }

@@ -155,7 +155,7 @@ impl<R: BufRead> Opening<R> {
         let mut untimed = (format.is_none() && step_lines::matches(&start)).then_some(Untimed::Steps);
         if let Some(format) = format {
             let seen = std::mem::take(&mut rest.seen);
-            let mut records = Records::of(format, Cursor::new(seen.as_slice()).chain(&mut rest));
+            let mut records = Records::with_format(format, Cursor::new(seen.as_slice()).chain(&mut rest));
             // An invalid line ends the search. The reader will report it.
             while let Ok(Some(raw)) = records.next(0) {
                 if raw.process == Actor::Nemesis {
@@ -217,7 +217,7 @@ impl<R: BufRead> Opening<R> {
         let Some(format) = self.format.filter(|_| has_word || self.bytes.contains(&0)) else {
             return Ok(false);
         };
-        let mut records = Records::of(format, self.bytes.as_slice());
+        let mut records = Records::with_format(format, self.bytes.as_slice());
         while let Ok(Some(raw)) = records.next(0) {
             let is_final =
                 raw.value == "final" || raw.extras.modifiers.iter().any(|name| name == modifiers::FINAL_READ);
@@ -236,7 +236,7 @@ impl<R: BufRead> Opening<R> {
 
     /// Creates a reader that parses the whole history in `format`, including the buffered start.
     pub fn into_reader<O: Operation>(self, format: Format) -> Reader<Chain<Cursor<Vec<u8>>, R>, O> {
-        Reader::of(format, Cursor::new(self.bytes).chain(self.rest))
+        Reader::with_format(format, Cursor::new(self.bytes).chain(self.rest))
     }
 }
 

@@ -63,7 +63,7 @@ enum Kind {
 }
 
 impl Kind {
-    fn of(line: &str) -> Option<Kind> {
+    fn from_line(line: &str) -> Option<Kind> {
         let mut rest = line;
         match next_word(&mut rest) {
             "INFO" | "WARN" | "ERROR" if rest.trim_start().starts_with('[') => Some(Kind::JepsenLog),
@@ -86,7 +86,7 @@ fn is_date(word: &str) -> bool {
 
 /// True if `line` looks like the first line of a Jepsen log or a `history.txt`.
 pub(crate) fn matches(line: &[u8]) -> bool {
-    Kind::of(&String::from_utf8_lossy(line)).is_some()
+    Kind::from_line(&String::from_utf8_lossy(line)).is_some()
 }
 
 impl Log {
@@ -122,7 +122,7 @@ impl Log {
         index: u64,
         reading: Option<Reading>,
     ) -> Result<Option<RawLine>, NotALine> {
-        let kind = *self.kind.get_or_insert_with(|| Kind::of(line).unwrap_or(Kind::Log2014));
+        let kind = *self.kind.get_or_insert_with(|| Kind::from_line(line).unwrap_or(Kind::Log2014));
         let reading = reading.unwrap_or(self.reading());
         let columns = match kind {
             Kind::Log2014 => return read_log_2014(line, reading).map(|found| Some(found.at(index))),

@@ -30,7 +30,7 @@ pub fn write_porcupine<O: Operation>(
     out: &mut impl io::Write,
     history: &History<O, O::Ret>,
 ) -> io::Result<()> {
-    let times = Times::of(history);
+    let times = Times::from_history(history);
     let mut apart = "[\n";
     for attempt in history.attempts.iter().filter(|attempt| !attempt.failed()) {
         write!(out, "{apart}{}", operation(attempt, &times))?;
@@ -69,7 +69,7 @@ struct Times {
 }
 
 impl Times {
-    fn of<Op, Ret>(history: &History<Op, Ret>) -> Times {
+    fn from_history<Op, Ret>(history: &History<Op, Ret>) -> Times {
         let attempts = history.attempts.iter();
         let moments = attempts.flat_map(|attempt| std::iter::once(attempt.invoked).chain(attempt.completed));
         let mut lines: Vec<(u64, u64)> = moments.map(|at| (at.index, at.time)).collect();

@@ -97,7 +97,7 @@ impl Operation for Txn {
     }
 
     fn read_completion(&self, completion: &Completion) -> Result<TxnRead, Unreadable> {
-        self.answered_by(Steps::of(&completion.value), completion.result.as_ref())
+        self.answered_by(Steps::from_value(&completion.value), completion.result.as_ref())
     }
 }
 
@@ -115,7 +115,7 @@ impl Txn {
                 let expected = "absent or true (a transaction that did not commit ends with `fail`)";
                 return Err(bad("result", expected, rejection));
             }
-            Some(copy) if steps.is_ok() && Steps::of(copy) == steps => {}
+            Some(copy) if steps.is_ok() && Steps::from_value(copy) == steps => {}
             Some(other) => {
                 return Err(bad("result", "absent or true (what was read belongs in `value`)", other));
             }
@@ -172,10 +172,10 @@ impl Steps {
         if !is_txn(f, value) {
             return Err(Unreadable::UnknownF { f: f.to_owned(), known: "txn" });
         }
-        Steps::of(value)
+        Steps::from_value(value)
     }
 
-    pub(crate) fn of(value: &Value) -> Result<Steps, Unreadable> {
+    pub(crate) fn from_value(value: &Value) -> Result<Steps, Unreadable> {
         let all = value.as_array().ok_or_else(|| malformed(value))?;
         let (mut ops, mut reads) = (Vec::with_capacity(all.len()), Vec::new());
         for whole in all {

@@ -135,7 +135,7 @@ fn contains_null(value: &Value) -> bool {
 }
 
 fn take_steps(raw: &mut RawLine) -> Result<Steps, Unreadable> {
-    raw.steps.take().map_or_else(|| Steps::of(&raw.value), Ok)
+    raw.steps.take().map_or_else(|| Steps::from_value(&raw.value), Ok)
 }
 
 fn bad(raw: &RawLine, field: &'static str, expected: &'static str, found: &Value) -> Unreadable {

@@ -100,7 +100,7 @@ pub(crate) struct SystemCall {
 impl SystemCall {
     /// Reads a thread's current system call. `thread` is its directory in `/proc`. The thread must be waiting
     /// for the reply to a FUSE request.
-    pub(crate) fn of(thread: &Path) -> Option<SystemCall> {
+    pub(crate) fn from_thread(thread: &Path) -> Option<SystemCall> {
         let began = Instant::now();
         let line = loop {
             let line = fs::read_to_string(thread.join("syscall")).ok()?;
@@ -153,7 +153,7 @@ impl Tracer {
         let mut call = None;
         if let Some(id) = caller {
             let thread = Path::new("/proc").join(id.to_string());
-            call = SystemCall::of(&thread);
+            call = SystemCall::from_thread(&thread);
             cause.process = process_of(&thread);
             cause.call = match op {
                 Op::StartWriteback(..) => Some("sync_file_range"),

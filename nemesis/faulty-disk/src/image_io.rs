@@ -54,9 +54,10 @@ impl Image {
                         (Kind::File, content)
                     }
                     kind if kind.is_fifo() => (Kind::Fifo, Content::default()),
-                    kind if kind.is_symlink() => {
-                        (Kind::Symlink, Content::of(fs::read_link(found.path())?.as_os_str().as_bytes()))
-                    }
+                    kind if kind.is_symlink() => (
+                        Kind::Symlink,
+                        Content::from_bytes(fs::read_link(found.path())?.as_os_str().as_bytes()),
+                    ),
                     _ => continue,
                 };
                 if kind == Kind::Directory {

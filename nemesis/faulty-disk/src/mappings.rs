@@ -85,7 +85,7 @@ impl Processes {
     /// in a different system call.
     pub(crate) fn bytes_of_msync(&self, thread: u32, inode: Inode) -> Option<Range<u64>> {
         let thread = self.thread(thread);
-        let call = SystemCall::of(&thread).filter(|call| call.number == libc::SYS_msync)?;
+        let call = SystemCall::from_thread(&thread).filter(|call| call.number == libc::SYS_msync)?;
         let [start, len, ..] = call.arguments;
         let parts = self.mappings(&thread.join("maps")).into_iter().filter_map(|mapping| {
             let Range { start: first, end } = mapping.addresses;

@@ -28,7 +28,7 @@ pub(crate) struct Segment<'a> {
 }
 
 impl<'a> Segment<'a> {
-    pub(crate) fn of(frame: &'a [u8]) -> Option<Segment<'a>> {
+    pub(crate) fn parse(frame: &'a [u8]) -> Option<Segment<'a>> {
         let (ethernet, packet) = frame.split_at_checked(ETHERNET)?;
         let fixed = packet.get(..HEADER)?;
         let is_fragment = short(fixed, 6) & 0x3fff != 0;

@@ -121,7 +121,7 @@ impl Follower {
     }
 
     pub(crate) fn inspect(&mut self, now: Duration, link: Link, frame: &[u8]) -> Decision {
-        let Some(segment) = Segment::of(frame) else { return Decision::Forward };
+        let Some(segment) = Segment::parse(frame) else { return Decision::Forward };
         let (source, destination) = segment.ports();
         let outgoing = (link, (source, destination));
         if segment.has(SYN) && !segment.has(ACK) && self.traps.watches(link) {
@@ -189,7 +189,7 @@ impl Follower {
             let mut exchanges = connection.exchanges.clone();
             let direction = reset.0;
             let later = frames.iter().skip(1).filter(|(link, _)| *link == direction);
-            for segment in later.filter_map(|(_, frame)| Segment::of(frame)) {
+            for segment in later.filter_map(|(_, frame)| Segment::parse(frame)) {
                 exchanges.record(direction == id.0, segment.data, None);
             }
             self.excerpts.insert(hit, exchanges.into_excerpt());

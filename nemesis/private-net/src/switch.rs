@@ -194,7 +194,7 @@ impl Switch {
             Fate::Refused => return reject(link, frame, out),
             Fate::Arrives { at, slice, again } => (at, slice, again),
         };
-        if let Some(slices) = slice.and_then(|size| Some(Segment::of(frame)?.slices(size))) {
+        if let Some(slices) = slice.and_then(|size| Some(Segment::parse(frame)?.slices(size))) {
             slices.for_each(|frame| self.enqueue(at, Waiting { link, frame, origin: Origin::Host }));
         } else if at > now {
             self.enqueue(at, Waiting { link, frame: frame.to_vec(), origin: Origin::Host });
@@ -250,7 +250,7 @@ impl Switch {
 /// next sends.
 fn reject(link: Link, frame: &[u8], out: &mut impl Output) {
     out.discard(link.to, frame, "dropped: refused");
-    if let Some(reset) = Segment::of(frame).and_then(Segment::reset) {
+    if let Some(reset) = Segment::parse(frame).and_then(Segment::reset) {
         out.deliver(link.from, &reset, Some("reset by the switch"));
     }
 }

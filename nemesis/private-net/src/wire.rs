@@ -99,7 +99,7 @@ impl Wire {
     /// Records a frame if it shows that a program is active. The kernel sends acknowledgements, resets and
     /// keepalives even for a program that is paused or dead.
     pub(crate) fn observe(&mut self, now: Duration, frame: &[u8]) {
-        let segment = Segment::of(frame);
+        let segment = Segment::parse(frame);
         // A SYN shows that the sender is a client of the receiver. UDP doesn't distinguish requests from
         // responses, so every datagram counts too.
         let is_call = is_udp(frame) || segment.is_some_and(|segment| segment.has(SYN) && !segment.has(ACK));
@@ -148,7 +148,7 @@ impl Wire {
     /// Drops the frame if the wire is cut, and returns the kind of cut.
     pub(crate) fn stop(&mut self, frame: &[u8]) -> Option<Sever> {
         let cut = self.cut.as_mut()?;
-        let segment = Segment::of(frame);
+        let segment = Segment::parse(frame);
         if cut.connections.len() < MAX_CONNECTIONS {
             cut.connections.extend(segment.map(Segment::ports));
         }
@@ -172,7 +172,7 @@ impl Wire {
     }
 
     fn keep(&mut self, frame: &[u8]) {
-        let Some(segment) = Segment::of(frame) else { return };
+        let Some(segment) = Segment::parse(frame) else { return };
         let key = (segment.ports(), segment.length() > 0);
         if self.lost.len() < 2 * MAX_CONNECTIONS || self.lost.contains_key(&key) {
             self.lost.insert(key, frame.to_vec());
@@ -185,7 +185,7 @@ impl Disturbance {
     /// unaffected.
     fn fate(&mut self, usual: Duration, frame: &[u8], rng: &mut ChaCha8Rng) -> Option<Fate> {
         let LinkConditions { delay, jitter, loss, duplicate, reorder, slice, close, .. } = self.conditions;
-        let segment = Segment::of(frame);
+        let segment = Segment::parse(frame);
         match segment.map(|segment| self.connection(usual, segment, rng)) {
             Some(Connection::Spared) => return None,
             Some(Connection::Reset) => return Some(Fate::Refused),

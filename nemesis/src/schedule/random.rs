@@ -67,7 +67,7 @@ const RECOVERY: Span = Span::millis(300);
 
 impl RandomFaults {
     /// Uses these fault kinds, with random weights and phase lengths.
-    pub fn of(kinds: Vec<Kind>) -> RandomFaults {
+    pub fn from_kinds(kinds: Vec<Kind>) -> RandomFaults {
         RandomFaults { kinds, ..RandomFaults::default() }
     }
 

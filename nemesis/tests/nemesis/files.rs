@@ -76,7 +76,7 @@ proptest! {
             step.end = nemesis::End::Lasting(every);
         }
         let weights: Weights = [(Kind::Clock, weight)].into();
-        let random = RandomFaults { weights, calm: known.then_some(every), ..RandomFaults::of(vec![Kind::Clock, Kind::Wipe]) };
+        let random = RandomFaults { weights, calm: known.then_some(every), ..RandomFaults::from_kinds(vec![Kind::Clock, Kind::Wipe]) };
         let until = known.then_some(Time(seed));
         reads_as_written(&Schedule { steps, random: Some(random), until }, 3)?;
     }

@@ -318,7 +318,7 @@ proptest! {
             ops: now.0 / 1_000_000,
             leader_changes: now.0 / 3_000_000_000,
         };
-        let random = Some(RandomFaults::of(vec![Kind::Kill, Kind::Clock]));
+        let random = Some(RandomFaults::from_kinds(vec![Kind::Kill, Kind::Clock]));
         let schedule = Schedule { steps, random, until: Some(Time::seconds(30)) };
         let mut nemesis = Nemesis::playing(schedule, Roles::single(cluster(3)), seed, LIMIT);
         let first = play(&mut nemesis, seen);

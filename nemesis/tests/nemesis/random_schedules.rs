@@ -190,7 +190,7 @@ fn leaders_are_hit_more_often_than_others() {
 fn weights_decide_how_often_a_kind_occurs() {
     let kinds = vec![Kind::Clock, Kind::Packets, Kind::Kill];
     let weights = [(Kind::Clock, 20), (Kind::Packets, 1), (Kind::Kill, 0)].into();
-    let random = RandomFaults { weights, ..RandomFaults::of(kinds) };
+    let random = RandomFaults { weights, ..RandomFaults::from_kinds(kinds) };
     let steps: Vec<_> = (0..30).flat_map(|seed| random.draw(seed, 3, MINUTE)).collect();
     let count = |kind| steps.iter().filter(|step| step.aim.kind() == kind).count();
     assert!(count(Kind::Clock) > 5 * count(Kind::Packets) && count(Kind::Packets) > 0);
@@ -200,7 +200,7 @@ fn weights_decide_how_often_a_kind_occurs() {
 #[test]
 fn phases_have_the_given_length() {
     let known = |millis| Some(Wait::Exactly(Span::millis(millis)));
-    let random = RandomFaults { calm: known(4_000), faulty: known(6_000), ..RandomFaults::of(all()) };
+    let random = RandomFaults { calm: known(4_000), faulty: known(6_000), ..RandomFaults::from_kinds(all()) };
     for seed in 0..20 {
         for step in random.draw(seed, 3, MINUTE) {
             let (Start::At(at), Some(until)) = (step.start, step.until()) else { panic!("{step:?}") };

@@ -40,7 +40,7 @@ impl Clock {
     /// Opens or creates a clock file. A new clock has an offset of zero.
     pub fn open(path: &Path) -> io::Result<Clock> {
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-        Ok(Clock { path: path::absolute(path)?, shared: Mapping::of(&file)? })
+        Ok(Clock { path: path::absolute(path)?, shared: Mapping::from_file(&file)? })
     }
 
     /// Returns the arguments that make [`HELPER`](crate::HELPER) run `program` with this clock and with

@@ -71,7 +71,7 @@ unsafe impl Send for Mapping {}
 unsafe impl Sync for Mapping {}
 
 impl Mapping {
-    pub(crate) fn of(file: &File) -> io::Result<Mapping> {
+    pub(crate) fn from_file(file: &File) -> io::Result<Mapping> {
         let size = size_of::<Shared>();
         let access = libc::PROT_READ | libc::PROT_WRITE;
         file.set_len(size as u64)?;

@@ -149,18 +149,18 @@ impl TlsFlags {
     /// Builds the TLS settings from the flags. Returns `None` if no certificate is configured.
     fn settings(&self) -> Result<Option<TlsPortSettings>, BadTls> {
         let mut settings = TlsPortSettings {
-            identity: Identity::of(
+            identity: Identity::from_flags(
                 ("tls-cert-file", self.tls_cert_file.as_deref()),
                 ("tls-key-file", self.tls_key_file.as_deref()),
             )?,
-            caller_identity: Identity::of(
+            caller_identity: Identity::from_flags(
                 ("tls-client-cert-file", self.tls_client_cert_file.as_deref()),
                 ("tls-client-key-file", self.tls_client_key_file.as_deref()),
             )?,
             ..TlsPortSettings::default()
         };
-        settings.authorities.extend(File::of("tls-ca-cert-file", self.tls_ca_cert_file.as_deref()));
-        settings.authorities.extend(File::of("tls-ca-cert-dir", self.tls_ca_cert_dir.as_deref()));
+        settings.authorities.extend(File::from_flag("tls-ca-cert-file", self.tls_ca_cert_file.as_deref()));
+        settings.authorities.extend(File::from_flag("tls-ca-cert-dir", self.tls_ca_cert_dir.as_deref()));
         if !self.tls_protocols.is_empty() {
             settings
                 .disabled_versions

@@ -276,7 +276,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, ServeError> 
     let incomplete = writer.incomplete.clone();
     let reader = Reader::new(handle.clone(), news.clone(), event_files.clone(), figures.clone());
     tokio::spawn(indexing::extend_index(reader.clone(), figures.clone()));
-    let ids = Ids::of(plan.cluster.members.token());
+    let ids = Ids::for_cluster(plan.cluster.members.token());
     let redirect = Redirect::new(handle.clone(), ids.clone(), plan.tls.clone());
     let streams = Service { writer: writer.clone(), reader: reader.clone(), redirect };
     let auth = Auth::start(handle.clone(), streams.clone(), access, plan);

@@ -52,7 +52,7 @@ impl TlsFlags {
     /// any, and the security settings of the node's other ports.
     pub(crate) fn load(&self, cluster: &ClusterFlags) -> Result<(Option<Tls>, Security), BadTls> {
         let mut settings = TlsPortSettings {
-            identity: Identity::of(
+            identity: Identity::from_flags(
                 ("certificate-file", self.certificate_file.as_deref()),
                 ("certificate-private-key-file", self.certificate_private_key_file.as_deref()),
             )?,
@@ -62,7 +62,7 @@ impl TlsFlags {
             return Ok((None, cluster.security(None, None, NEEDED)?));
         }
         let authorities =
-            File::of("trusted-root-certificates-path", self.trusted_root_certificates_path.as_deref());
+            File::from_flag("trusted-root-certificates-path", self.trusted_root_certificates_path.as_deref());
         let missing = || BadTls::new("--certificate-file needs --trusted-root-certificates-path");
         settings.authorities.push(authorities.ok_or_else(missing)?);
 

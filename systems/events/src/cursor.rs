@@ -157,7 +157,7 @@ impl Cursor {
         request: Request,
     ) -> Result<Result<Cursor, Absent>, Damaged> {
         let Request { source, begin, is_back, max, filter, resolves_links, caller } = request;
-        let resolver = Resolver::of(view, &source, resolves_links);
+        let resolver = Resolver::for_source(view, &source, resolves_links);
         let cursor = match (max, &resolver.computed) {
             (Some(max), None) => Cursor::read(view, source, begin, is_back, max, filter),
             (Some(max), Some(_)) => {

@@ -29,12 +29,12 @@ pub fn is_enabled(view: &View) -> bool {
 
 /// True if this metadata marks its stream as soft-deleted.
 pub fn is_soft_delete(metadata: &Bytes) -> bool {
-    Rules::of(metadata).is_deleted()
+    Rules::from_metadata(metadata).is_deleted()
 }
 
 /// True if, without the guard, this metadata would make deleted events of `stream` visible again.
 pub fn would_undelete(view: &View, stream: &[u8], metadata: &Bytes) -> bool {
-    Rules::of(metadata).truncate_before < view.hidden_by_delete(stream)
+    Rules::from_metadata(metadata).truncate_before < view.hidden_by_delete(stream)
 }
 
 /// True if an event was deleted, and a metadata write made it visible again while the guard was off.
@@ -68,12 +68,12 @@ impl Store {
         if !is_enabled(&self.view) || !would_undelete(&self.view, subject, &event.sent.data) {
             return self.add(&[event]);
         }
-        let metadata = Rules::of(&event.sent.data).truncated(self.view.hidden_by_delete(subject));
+        let metadata = Rules::from_metadata(&event.sent.data).truncated(self.view.hidden_by_delete(subject));
         if event.sent.kind == TOMBSTONE {
             // Tombstoning a metadata stream removes the metadata. A tombstone has no data in which to record
             // `$tb`, so set `$tb` directly in the stream's rules.
             self.add(&[event]);
-            self.view.rules.insert(Bytes::copy_from_slice(subject), Rules::of(&metadata));
+            self.view.rules.insert(Bytes::copy_from_slice(subject), Rules::from_metadata(&metadata));
         } else {
             event.sent.data = metadata;
             self.add(&[event]);

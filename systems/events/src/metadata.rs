@@ -83,7 +83,7 @@ impl Rules {
     }
 
     /// Parses the data of a committed metadata event. Invalid metadata is treated as empty.
-    pub(crate) fn of(text: &Bytes) -> Rules {
+    pub(crate) fn from_metadata(text: &Bytes) -> Rules {
         // Copy the bytes, because a slice would keep the whole log entry in memory.
         Rules::parse(&Bytes::copy_from_slice(text)).unwrap_or_default()
     }

@@ -184,10 +184,13 @@ impl Scavenge {
         } else if !links::is_visible(&self.old, event, self.now) {
             // Strip the custom keys, because a client can't overwrite the metadata of a tombstoned stream.
             // Keep the system keys, because the ACL still protects the tombstone.
-            event.sent.data = Rules::of(&event.sent.data).without_custom_keys();
+            event.sent.data = Rules::from_metadata(&event.sent.data).without_custom_keys();
             event.sent.metadata = Bytes::new();
             // Also redact the parsed copy of the metadata that the view holds.
-            self.new.view.rules.insert(Bytes::copy_from_slice(subject), Rules::of(&event.sent.data));
+            self.new
+                .view
+                .rules
+                .insert(Bytes::copy_from_slice(subject), Rules::from_metadata(&event.sent.data));
         }
     }
 

@@ -305,7 +305,7 @@ impl Thawing {
             }
             METADATA => {
                 let name = Bytes::copy_from_slice(&get_short(from)?);
-                view.rules.insert(name, Rules::of(&get_long(from)?));
+                view.rules.insert(name, Rules::from_metadata(&get_long(from)?));
             }
             IDS => {
                 let mut id = EventId::default();

@@ -502,7 +502,7 @@ impl View {
             previous = event.position;
         }
         if let Some(stream) = described(&event.stream) {
-            let rules = Rules::of(&event.sent.data);
+            let rules = Rules::from_metadata(&event.sent.data);
             // If the old metadata marked the stream as deleted, events appended since then count as deleted
             // too. Move `since` past them, so that replacing the metadata can't expose them.
             let was_deleted =

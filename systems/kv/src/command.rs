@@ -209,7 +209,7 @@ pub struct Range {
 
 impl Range {
     /// Creates a request to read all of `keys` at the latest revision.
-    pub fn of(keys: Keys) -> Range {
+    pub fn from_keys(keys: Keys) -> Range {
         Range {
             keys,
             revision: Revision(0),

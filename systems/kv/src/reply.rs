@@ -70,7 +70,7 @@ pub enum Answer {
 pub struct Image(Arc<Store>);
 
 impl Image {
-    pub(crate) fn of(store: &Store) -> Image {
+    pub(crate) fn from_store(store: &Store) -> Image {
         Image(Arc::new(store.clone()))
     }
 

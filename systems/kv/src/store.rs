@@ -419,7 +419,7 @@ impl StateMachine for Store {
             }
             Query::Alarms => Ok(Answer::Alarms(self.alarms.iter().copied().collect())),
             Query::Size => Ok(Answer::Size(self.bytes())),
-            Query::Image => Ok(Answer::Image(Image::of(self))),
+            Query::Image => Ok(Answer::Image(Image::from_store(self))),
         };
         Reply { revision: self.revision, result }
     }

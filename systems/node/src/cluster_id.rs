@@ -40,7 +40,7 @@ pub(crate) struct ClusterId(pub(crate) u128);
 impl ClusterId {
     /// Returns the cluster ID from the members' published descriptions, or `None` if no member has published
     /// one.
-    pub(crate) fn of(members: &Membership) -> Option<ClusterId> {
+    pub(crate) fn from_members(members: &Membership) -> Option<ClusterId> {
         members.nodes().into_iter().find_map(|node| levels::published(members, node).cluster_id())
     }
 }
@@ -161,8 +161,8 @@ impl Claims {
         if matches!(state.own, Claim::Settled(..)) {
             return;
         }
-        let Some(id) = ClusterId::of(&executed.now) else {
-            state.own = ClusterId::of(latest).map_or(Claim::Unknown, Claim::Proposed);
+        let Some(id) = ClusterId::from_members(&executed.now) else {
+            state.own = ClusterId::from_members(latest).map_or(Claim::Unknown, Claim::Proposed);
             return;
         };
         state.own = Claim::Settled(id, executed.since);

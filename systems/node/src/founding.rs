@@ -34,7 +34,7 @@ impl DraftDirectory {
     ///
     /// # Errors
     /// The draft cannot be created.
-    pub fn of(target: &Path) -> io::Result<DraftDirectory> {
+    pub fn create(target: &Path) -> io::Result<DraftDirectory> {
         // Resolve symlinks and reject mount points, because the final rename can't handle either. Also strip
         // any trailing slash, so that the draft is a sibling of the target.
         let target: PathBuf = fs::canonicalize(target).unwrap_or_else(|_| target.components().collect());
@@ -96,12 +96,12 @@ mod tests {
         let draft = parent.path().join("data.draft");
         fs::create_dir(&draft).unwrap();
         fs::write(draft.join("state"), "a backup").unwrap();
-        assert!(DraftDirectory::of(&target).unwrap_err().to_string().contains("in the way"));
+        assert!(DraftDirectory::create(&target).unwrap_err().to_string().contains("in the way"));
 
         fs::remove_file(draft.join("state")).unwrap();
-        std::mem::forget(DraftDirectory::of(&target).unwrap());
+        std::mem::forget(DraftDirectory::create(&target).unwrap());
         fs::write(draft.join("state"), "of a killed restore").unwrap();
-        DraftDirectory::of(&target).unwrap().finish().unwrap();
+        DraftDirectory::create(&target).unwrap().finish().unwrap();
         assert!(is_unstarted(&target) && !target.join("state").exists());
     }
 
@@ -112,7 +112,7 @@ mod tests {
         let directory = parent.path().join("folder");
         fs::create_dir(&directory).unwrap();
         std::os::unix::fs::symlink(&directory, &link).unwrap();
-        DraftDirectory::of(&link).unwrap().finish().unwrap();
+        DraftDirectory::create(&link).unwrap().finish().unwrap();
         assert!(is_unstarted(&directory));
     }
 }

@@ -158,7 +158,8 @@ fn description_stays_readable_for_releases_without_levels() {
     assert_eq!(describe(&about, &Published::default()), about.encode_to_vec());
     let later = Published::new(7, ClusterId(1));
     assert_eq!(About::decode(describe(&about, &later)), Ok(about.clone()));
-    let members = Membership::of([NodeId(1), NodeId(2)]).described(NodeId(1), describe(&about, &later));
+    let members =
+        Membership::from_voters([NodeId(1), NodeId(2)]).described(NodeId(1), describe(&about, &later));
     assert_eq!([1, 2].map(|node| published(&members, NodeId(node)).level), [7, 0]);
 }
 
@@ -168,8 +169,8 @@ fn advice_names_the_member_as_operators_know_it() {
     let added = About { peer_urls: vec!["http://db7:2380".to_owned()], ..About::default() };
     let started = About { name: "db7".to_owned(), ..added.clone() };
     for (about, expected) in [(added, "member http://db7:2380 is"), (started, "member db7 is")] {
-        let members =
-            Membership::of([NodeId(1)]).described(NodeId(1), describe(&about, &Published::default()));
+        let members = Membership::from_voters([NodeId(1)])
+            .described(NodeId(1), describe(&about, &Published::default()));
         assert!(advice(&members, NodeId(1)).contains(expected), "{expected}");
     }
 }

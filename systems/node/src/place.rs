@@ -286,7 +286,7 @@ pub fn first_identity(members: &Members, node: NodeId, name: &str) -> Identity {
 
 /// Builds a new cluster's initial membership. It depends only on `members`, so it is identical on every node.
 pub fn first_membership(members: &Members) -> Membership {
-    let membership = Membership::of(members.iter().map(|member| member.node));
+    let membership = Membership::from_voters(members.iter().map(|member| member.node));
     members.iter().fold(membership, |membership, member| {
         let name = member.name.clone();
         let peer_urls = member.peer_urls.clone();

@@ -37,7 +37,7 @@ pub(crate) async fn publish<M: Machine>(handle: Handle<M>, own: NodeId, about: A
     let decide = |members: &Membership| {
         let cluster_id = match handle.shared.links.claims().own() {
             Claim::Settled(id, _) => id,
-            Claim::Proposed(_) | Claim::Unknown => ClusterId::of(members).unwrap_or(candidate_id),
+            Claim::Proposed(_) | Claim::Unknown => ClusterId::from_members(members).unwrap_or(candidate_id),
         };
         let mut published = Published::new(level, cluster_id);
         published.has_open_peer_port = handle.peer_port.is_err();

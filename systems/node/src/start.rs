@@ -142,7 +142,7 @@ pub async fn start<M: Machine>(
     let peer_port = security.check_peer_port(listeners.peers.local_addr()?);
     let handle = Handle { queue, shared: Arc::clone(&shared), stop: stop.clone(), end, peer_port };
     let operators = hooks.admits.then(|| {
-        let ids = Ids::of(&config.replica.identity.cluster[..]);
+        let ids = Ids::for_cluster(&config.replica.identity.cluster[..]);
         Operators::new(handle.clone(), config.id(), ids, env!("CARGO_PKG_VERSION"))
     });
     let tls = security.peers.as_ref();

@@ -266,7 +266,7 @@ impl Done {
 #[tonic::async_trait]
 impl Kv for Api {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
-        let unsent = Unsent::of(request.extensions());
+        let unsent = Unsent::from_request(request.extensions());
         let caller = auth::caller(request.extensions());
         let request = request.into_inner();
         let stale_allowed = request.serializable;
@@ -278,7 +278,7 @@ impl Kv for Api {
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
-        let unsent = Unsent::of(request.extensions());
+        let unsent = Unsent::from_request(request.extensions());
         let caller = auth::caller(request.extensions());
         let (metadata, _, request) = request.into_parts();
         let done = self.write(&caller, &metadata, Command::Put(mapping::put(request)?)).await?;
@@ -294,7 +294,7 @@ impl Kv for Api {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
-        let unsent = Unsent::of(request.extensions());
+        let unsent = Unsent::from_request(request.extensions());
         let caller = auth::caller(request.extensions());
         let (metadata, _, request) = request.into_parts();
         let done =
@@ -308,7 +308,7 @@ impl Kv for Api {
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
-        let unsent = Unsent::of(request.extensions());
+        let unsent = Unsent::from_request(request.extensions());
         let caller = auth::caller(request.extensions());
         let (metadata, _, request) = request.into_parts();
         let stale_allowed = mapping::is_serializable(&request);

@@ -166,7 +166,7 @@ mod tests {
         ) -> Result<Response<pb::LockResponse>, Status> {
             let key = vec![b'x'; RESPONSE_SIZE].into();
             let answer = pb::LockResponse { key, ..pb::LockResponse::default() };
-            self.0.answer(&Unsent::of(request.extensions()), answer)
+            self.0.answer(&Unsent::from_request(request.extensions()), answer)
         }
 
         async fn unlock(
@@ -231,7 +231,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stalled_client_is_disconnected_and_frees_its_budget() {
-        let budget = Budget::of(RESPONSE_SIZE + RESPONSE_SIZE / 2);
+        let budget = Budget::with_limit(RESPONSE_SIZE + RESPONSE_SIZE / 2);
         let (mut stalling, mut other) = (client(&budget).await, client(&budget).await);
         let first = ask(&mut stalling).await;
         assert!(!is_rejected(&first));
@@ -246,7 +246,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn slow_client_gets_everything() {
-        let budget = Budget::of(2 * RESPONSE_SIZE);
+        let budget = Budget::with_limit(2 * RESPONSE_SIZE);
         let mut slow = client(&budget).await;
         let mut body = ask(&mut slow).await.into_body();
         let (begin, mut got) = (Instant::now(), 0);

@@ -53,10 +53,10 @@ pub(crate) struct Budget {
 
 impl Budget {
     pub(crate) fn new() -> Budget {
-        Budget::of(BUDGET)
+        Budget::with_limit(BUDGET)
     }
 
-    pub(crate) fn of(bytes: usize) -> Budget {
+    pub(crate) fn with_limit(bytes: usize) -> Budget {
         Budget { left: Arc::new(Semaphore::new(bytes / UNIT)), whole: bytes / UNIT }
     }
 
@@ -122,7 +122,7 @@ impl Unsent {
 
     /// Returns the counters of a request's connection. Call this early, so that the other extensions can be
     /// dropped while they are still in the CPU cache.
-    pub(crate) fn of(request: &Extensions) -> Arc<Unsent> {
+    pub(crate) fn from_request(request: &Extensions) -> Arc<Unsent> {
         request.get::<Arc<Unsent>>().cloned().unwrap_or_default()
     }
 
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn response_beyond_the_budget_is_rejected() {
-        let (budget, unsent) = (Budget::of(1 << 20), Arc::default());
+        let (budget, unsent) = (Budget::with_limit(1 << 20), Arc::default());
         let first = budget.answer(&unsent, message(600 << 10)).unwrap();
         assert!(unsent.waiting() > 600 << 10);
         let rejected = budget.answer(&unsent, message(600 << 10)).unwrap_err();
@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn many_small_responses_are_counted() {
-        let (budget, unsent) = (Budget::of(1 << 20), Arc::default());
+        let (budget, unsent) = (Budget::with_limit(1 << 20), Arc::default());
         let answers: Vec<_> =
             (0..1024).map_while(|_| budget.answer(&unsent, message(16 << 10)).ok()).collect();
         assert!(answers.len() < 64, "{} responses of 16 KiB in a budget of 1 MiB", answers.len());
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn response_to_a_write_is_counted_but_never_rejected() {
-        let (budget, unsent) = (Budget::of(1 << 20), Arc::default());
+        let (budget, unsent) = (Budget::with_limit(1 << 20), Arc::default());
         let answers: Vec<_> =
             (0..3).map(|_| budget.answer_always(&unsent, message(600 << 10)).unwrap()).collect();
         assert!(unsent.waiting() > 1800 << 10);
@@ -302,7 +302,7 @@ mod tests {
 
     #[tokio::test]
     async fn response_larger_than_the_budget_needs_all_of_it() {
-        let (budget, unsent) = (Budget::of(1 << 20), Arc::default());
+        let (budget, unsent) = (Budget::with_limit(1 << 20), Arc::default());
         let other = budget.answer(&unsent, message(16 << 10)).unwrap();
         assert!(is_rejected(&budget, 2 << 20));
         drop(other);
@@ -316,7 +316,7 @@ mod tests {
 
     #[tokio::test]
     async fn bytes_hold_their_budget_after_the_body_is_dropped() {
-        let (budget, unsent) = (Budget::of(1 << 20), Arc::default());
+        let (budget, unsent) = (Budget::with_limit(1 << 20), Arc::default());
         let mut response = response(&budget, &unsent, CHUNK_SIZE);
         let bytes = piece(&mut response).await;
         drop(response);
@@ -328,7 +328,7 @@ mod tests {
 
     #[tokio::test]
     async fn long_response_releases_its_budget_in_pieces() {
-        let (budget, unsent) = (Budget::of(1 << 20), Arc::default());
+        let (budget, unsent) = (Budget::with_limit(1 << 20), Arc::default());
         let mut response = response(&budget, &unsent, 3 * CHUNK_SIZE + 1);
         for taken in 0..3 {
             assert_eq!(unsent.taken(), taken * CHUNK_SIZE);

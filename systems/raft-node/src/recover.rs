@@ -177,12 +177,13 @@ fn write_directory(
 ) -> Result<(), RecoverError> {
     let path = directory.display().to_string();
     let io = |source| RecoverError::Io { path: path.clone(), source };
-    let draft = DraftDirectory::of(directory).map_err(io)?;
+    let draft = DraftDirectory::create(directory).map_err(io)?;
     let name = flags.name.clone();
     let peer_urls = flags.initial_advertise_peer_urls.clone();
     let about = About { name, peer_urls, ..About::default() };
     let node = identity.node;
-    let members = Membership::of([node]).described(node, default_quota::describe(&about, has_default_quota));
+    let members =
+        Membership::from_voters([node]).described(node, default_quota::describe(&about, has_default_quota));
     let planted = salvaged.plant(identity, members, disk(draft.path())?);
     planted.map_err(|source| RecoverError::Write { path: path.clone(), source })?;
     draft.finish().map_err(io)

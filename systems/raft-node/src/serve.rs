@@ -104,7 +104,7 @@ pub(crate) async fn serve(
     // member list requests from other starting nodes fail fast.
     let listeners = Listeners { peers: bind(&plan.peer_listen)?, admin };
     let own = place.identity.node;
-    let ids = Ids::of(&place.identity.cluster[..]);
+    let ids = Ids::for_cluster(&place.identity.cluster[..]);
 
     // Start the node. Its hooks share this state with the services, which can only be created once it is
     // running.

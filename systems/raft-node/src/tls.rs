@@ -150,9 +150,11 @@ impl TlsFlags {
 
     fn for_clients(&self) -> Result<Option<TlsPortSettings>, BadTls> {
         let mut settings = self.common();
-        settings.identity =
-            Identity::of(("cert-file", self.cert_file.as_deref()), ("key-file", self.key_file.as_deref()))?;
-        settings.authorities.extend(File::of("trusted-ca-file", self.trusted_ca_file.as_deref()));
+        settings.identity = Identity::from_flags(
+            ("cert-file", self.cert_file.as_deref()),
+            ("key-file", self.key_file.as_deref()),
+        )?;
+        settings.authorities.extend(File::from_flag("trusted-ca-file", self.trusted_ca_file.as_deref()));
         if settings.authorities.is_empty() {
             if self.client_cert_auth == Some(true) {
                 return Err(BadTls::new("--client-cert-auth needs --trusted-ca-file"));
@@ -161,14 +163,14 @@ impl TlsFlags {
         } else if settings.identity.is_none() {
             return Err(BadTls::new(format!("--trusted-ca-file needs {FOR_CLIENTS}")));
         }
-        settings.revoked = File::of("client-crl-file", self.client_crl_file.as_deref());
+        settings.revoked = File::from_flag("client-crl-file", self.client_crl_file.as_deref());
         settings.host_names.clone_from(&self.client_cert_allowed_hostname);
         Ok(settings.identity.is_some().then_some(settings))
     }
 
     fn for_peers(&self) -> Result<Option<TlsPortSettings>, BadTls> {
         let mut settings = self.common();
-        settings.identity = Identity::of(
+        settings.identity = Identity::from_flags(
             ("peer-cert-file", self.peer_cert_file.as_deref()),
             ("peer-key-file", self.peer_key_file.as_deref()),
         )?;
@@ -178,15 +180,15 @@ impl TlsFlags {
             }
             return Ok(None);
         }
-        settings.caller_identity = Identity::of(
+        settings.caller_identity = Identity::from_flags(
             ("peer-client-cert-file", self.peer_client_cert_file.as_deref()),
             ("peer-client-key-file", self.peer_client_key_file.as_deref()),
         )?;
-        let authority = File::of("peer-trusted-ca-file", self.peer_trusted_ca_file.as_deref());
+        let authority = File::from_flag("peer-trusted-ca-file", self.peer_trusted_ca_file.as_deref());
         settings
             .authorities
             .push(authority.ok_or_else(|| BadTls::new("--peer-cert-file needs --peer-trusted-ca-file"))?);
-        settings.revoked = File::of("peer-crl-file", self.peer_crl_file.as_deref());
+        settings.revoked = File::from_flag("peer-crl-file", self.peer_crl_file.as_deref());
         settings.common_names.clone_from(&self.peer_cert_allowed_cn);
         settings.host_names.clone_from(&self.peer_cert_allowed_hostname);
         Ok(Some(settings))

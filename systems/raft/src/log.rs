@@ -367,7 +367,10 @@ mod tests {
 
     #[test]
     fn membership_restored_when_its_entry_is_deleted() {
-        let (three, four) = (Membership::of([1, 2, 3].map(NodeId)), Membership::of([1, 2, 3, 4].map(NodeId)));
+        let (three, four) = (
+            Membership::from_voters([1, 2, 3].map(NodeId)),
+            Membership::from_voters([1, 2, 3, 4].map(NodeId)),
+        );
         let mut log = log(&[1, 1]);
         log.replace(naming(2, &three));
         log.replace(naming(3, &four));
@@ -380,7 +383,7 @@ mod tests {
 
     #[test]
     fn compact_keeps_later_entries() {
-        let three = Membership::of([1, 2, 3].map(NodeId));
+        let three = Membership::from_voters([1, 2, 3].map(NodeId));
         let mut log = log(&[1, 1]);
         log.replace(naming(2, &three));
         log.replace(run(3, 1, &[2, 2]));

@@ -26,7 +26,7 @@
 //! ```
 //! use raft::{Change, Membership, NodeId};
 //!
-//! let three = Membership::of([NodeId(1), NodeId(2), NodeId(3)]);
+//! let three = Membership::from_voters([NodeId(1), NodeId(2), NodeId(3)]);
 //! let swap = [Change::AddVoter { context: "n4".into() }, Change::Remove(NodeId(1))];
 //! let joint = three.change(&swap).unwrap();
 //! assert_eq!(joint.to_string(), "n2 n3 n4 from n1 n2 n3");
@@ -117,7 +117,7 @@ pub enum ChangeError {
 impl Membership {
     /// Creates the initial membership of a cluster with these voters. The members have no application data
     /// yet.
-    pub fn of(voters: impl IntoIterator<Item = NodeId>) -> Membership {
+    pub fn from_voters(voters: impl IntoIterator<Item = NodeId>) -> Membership {
         let voters = Voters::new(voters);
         let last = voters.iter().last().unwrap_or_default();
         Membership { voters, last, ..Membership::default() }
@@ -347,7 +347,7 @@ mod tests {
     }
 
     fn three() -> Membership {
-        Membership::of(nodes(&[1, 2, 3]))
+        Membership::from_voters(nodes(&[1, 2, 3]))
     }
 
     fn voter() -> Change {
@@ -397,11 +397,11 @@ mod tests {
             .collect();
         for from in &all {
             for to in &all {
-                let old = Membership { last: NodeId(4), ..Membership::of(from.clone()) };
+                let old = Membership { last: NodeId(4), ..Membership::from_voters(from.clone()) };
                 let moved = from.symmetric_difference(to).count();
                 let new = Membership {
                     before: (moved > 1).then(|| old.voters.clone()),
-                    ..Membership::of(to.clone())
+                    ..Membership::from_voters(to.clone())
                 };
                 for (a, b) in all.iter().flat_map(|a| all.iter().map(move |b| (a, b))) {
                     let two_deciders = old.decide(a) && new.decide(b);

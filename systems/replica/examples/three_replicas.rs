@@ -101,7 +101,7 @@ fn main() -> Result<(), OpenError> {
     for id in ids {
         let identity = Identity { cluster: "demo".into(), name: id.to_string(), node: id, members: vec![] };
         // A replica needs a unique session ID each time it starts. A real server uses a random number.
-        let config = Config::new(identity, Membership::of(ids), SessionId(id.0.into()));
+        let config = Config::new(identity, Membership::from_voters(ids), SessionId(id.0.into()));
         let (disk, mut effects) = (MemoryDisk::new(), Effects::default());
         let replica = Replica::open(config, Counter::default(), disk.clone(), cluster.now, &mut effects)?;
         // Ignore `effects`, which only asks to arm timers. This example fires timers by hand.

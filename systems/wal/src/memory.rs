@@ -65,7 +65,7 @@ struct File {
 }
 
 impl Operation {
-    fn of(change: &Change) -> Operation {
+    fn from_change(change: &Change) -> Operation {
         match change {
             Change::Edit(_, Edit::Write(..)) => Operation::Write,
             Change::Edit(_, Edit::SetLen(_)) => Operation::SetLen,
@@ -269,14 +269,16 @@ impl State {
     fn execute(&mut self, change: Change) -> io::Result<()> {
         self.failures.check()?;
         match &mut self.failing {
-            Some((operation, 0, kind)) if *operation == Operation::of(&change) => {
+            Some((operation, 0, kind)) if *operation == Operation::from_change(&change) => {
                 let error = (*kind).into();
                 if let Change::Sync(file) = change {
                     self.file(file).fail_sync();
                 }
                 return Err(error);
             }
-            Some((operation, successes, _)) if *operation == Operation::of(&change) => *successes -= 1,
+            Some((operation, successes, _)) if *operation == Operation::from_change(&change) => {
+                *successes -= 1;
+            }
             _ => {}
         }
         match change {

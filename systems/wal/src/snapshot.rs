@@ -557,7 +557,7 @@ mod tests {
     use raft::{Index, Membership, NodeId, Wall};
 
     fn checkpoint() -> Checkpoint {
-        let membership = Membership::of([1, 2, 3].map(NodeId)).into();
+        let membership = Membership::from_voters([1, 2, 3].map(NodeId)).into();
         Checkpoint { id: EntryId::new(7, 2), stamp: Wall(9), membership, since: Index(3) }
     }
 

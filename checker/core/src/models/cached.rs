@@ -49,7 +49,7 @@ impl Checker<Op, Ret> for CachedReads {
     }
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
-        let clock = Clock::of(history);
+        let clock = Clock::from_history(history);
         let max = u64::try_from(self.max.as_nanos()).unwrap_or(u64::MAX);
         ordered::check(history, "every value is written once", |spans| {
             let mut keys: HashMap<Option<&Key>, Vec<usize>> = HashMap::new();
@@ -87,7 +87,7 @@ struct Clock {
 }
 
 impl Clock {
-    fn of(history: &History<Op, Ret>) -> Clock {
+    fn from_history(history: &History<Op, Ret>) -> Clock {
         // The process stops after the first `pause` line and resumes before the last `heal-pause` line, so
         // the interval between these lines covers the whole pause.
         let mut all: Vec<(u64, u64)> = Vec::new();

@@ -88,7 +88,7 @@ impl Loss {
     }
 
     /// Counts the writes, assuming that keys start empty. `is_invalid` is true if the run is invalid.
-    pub fn of(history: &History<Untyped<'_>, ()>, is_invalid: bool) -> Loss {
+    pub fn from_history(history: &History<Untyped<'_>, ()>, is_invalid: bool) -> Loss {
         Loss::count(history, is_invalid, &Value::Null).0
     }
 
@@ -100,7 +100,7 @@ impl Loss {
         initial: &Value,
     ) -> (Loss, Vec<LostWrite>) {
         let writes: Vec<_> = history.attempts.iter().filter(|attempt| attempt.op.is_write()).collect();
-        let end = End::of(history, &writes, is_invalid, initial);
+        let end = End::new(history, &writes, is_invalid, initial);
         let mut loss =
             Loss { lacks_final_reads: !end.reads.values().any(LastRead::is_final), ..Loss::default() };
         let mut lossy: FxHashSet<Place> = FxHashSet::default();
@@ -169,7 +169,7 @@ pub fn unsettled_keys(history: &History<Untyped<'_>, ()>) -> BTreeMap<Key, u64> 
         return keys;
     }
     let writes: Vec<_> = history.attempts.iter().filter(|attempt| attempt.op.is_write()).collect();
-    let end = End::of(history, &writes, true, &Value::Null);
+    let end = End::new(history, &writes, true, &Value::Null);
     for write in writes {
         let Some(acknowledged) = succeeded(write) else { continue };
         for (place, change) in changes(write) {
@@ -200,7 +200,7 @@ struct End {
 }
 
 impl End {
-    fn of<O: Operation>(
+    fn new<O: Operation>(
         history: &History<O, O::Ret>,
         writes: &[&Attempt<O, O::Ret>],
         is_invalid: bool,

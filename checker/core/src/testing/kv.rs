@@ -1,7 +1,7 @@
 //! Compares the two key-value models on small random histories of one key.
 //!
-//! [`Kv::of`] merges some strings that [`Kv::plain`] distinguishes. Both must give the same verdicts, and the
-//! comparison must catch a model that merges too many strings.
+//! [`Kv::from_history`] merges some strings that [`Kv::plain`] distinguishes. Both must give the same
+//! verdicts, and the comparison must catch a model that merges too many strings.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -138,7 +138,7 @@ fn compare(other: impl Fn(&History<Op, Ret>) -> Kv) -> [usize; 3] {
 
 #[test]
 fn merging_unread_strings_preserves_verdicts() {
-    let [valid, invalid, differently] = compare(Kv::of);
+    let [valid, invalid, differently] = compare(Kv::from_history);
     assert!(valid > 300 && invalid > 300, "{valid} valid, {invalid} invalid");
     assert_eq!(differently, 0);
 }
@@ -146,8 +146,8 @@ fn merging_unread_strings_preserves_verdicts() {
 #[test]
 fn merging_an_observed_string_is_detected() {
     let [_, _, differently] = compare(|history| {
-        let mut model = Kv::of(history);
-        let got = model.got.as_mut().expect("Kv::of sets it");
+        let mut model = Kv::from_history(history);
+        let got = model.got.as_mut().expect("Kv::from_history sets it");
         let last = got.iter().max().cloned();
         got.retain(|text| Some(text) != last.as_ref());
         model

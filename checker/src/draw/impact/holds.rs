@@ -33,7 +33,7 @@ pub(crate) struct Holds(pub(crate) Vec<Hold>);
 impl Holds {
     /// Collects the holds. The result is empty if this is not a lock history, or if one client releases
     /// another client's mutex.
-    pub(crate) fn of<O: Operation>(history: &History<O, O::Ret>) -> Holds {
+    pub(crate) fn from_history<O: Operation>(history: &History<O, O::Ret>) -> Holds {
         let mut holds: Vec<Hold> = Vec::new();
         // The holds of each process that have not ended. A process runs one op at a time.
         let mut open: FxHashMap<Process, Vec<usize>> = FxHashMap::default();
@@ -101,7 +101,7 @@ mod tests {
         let holds = |hold: Value, result: Value| {
             let mut script = Script::default();
             script.op([0, 1], "ok", "acquire", &hold).op([2, 3], "ok", "release", &hold).result(result);
-            Holds::of(&script.history::<Op>()).0.len()
+            Holds::from_history(&script.history::<Op>()).0.len()
         };
         assert_eq!(holds(Value::Null, json!(true)), 0);
         assert_eq!([holds(Value::Null, json!(false)), holds(json!(7), json!(true))], [1, 1]);
@@ -119,7 +119,7 @@ mod tests {
         script.key("a").op_of(4, [12, 13], "ok", "acquire", none);
 
         let seconds = |at: Moment| at.time / SECOND;
-        let Holds(holds) = Holds::of(&script.history::<Op>());
+        let Holds(holds) = Holds::from_history(&script.history::<Op>());
         let seen = holds
             .iter()
             .map(|hold| (hold.process.0, seconds(hold.from), hold.to.map(seconds), hold.overlaps));

@@ -25,7 +25,7 @@ impl Outage {
         let is_rejected =
             |attempt: &Attempt<O, O::Ret>| attempt.ret().is_some() && succeeded(attempt).is_none();
         let writes = history.attempts.iter().filter(|attempt| attempt.op.is_write() && !is_rejected(attempt));
-        let mut writes: Vec<Write> = writes.map(Write::of).collect();
+        let mut writes: Vec<Write> = writes.map(Write::from_attempt).collect();
         writes.sort_by_key(|write| write.ended);
 
         // Scan backwards. Each gap ends at a success or at the last write, and starts no earlier than the
@@ -67,7 +67,7 @@ struct Write {
 }
 
 impl Write {
-    fn of<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Write {
+    fn from_attempt<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Write {
         let ended = attempt.completed.unwrap_or(attempt.invoked).time;
         Write { began: attempt.invoked.time, ended, is_success: attempt.ret().is_some() }
     }

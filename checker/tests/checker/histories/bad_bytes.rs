@@ -144,7 +144,7 @@ fn corpora_contain_valid_and_invalid_files() {
         let Some(format) = format else { continue };
         let read = corpus(target)
             .iter()
-            .map(|bytes| Reader::<_, Plain>::of(format, bytes.as_slice()).read_all().is_ok())
+            .map(|bytes| Reader::<_, Plain>::with_format(format, bytes.as_slice()).read_all().is_ok())
             .collect::<Vec<_>>();
         assert!(read.contains(&true) && read.contains(&false), "{target}: {read:?}");
     }
@@ -187,7 +187,7 @@ fn endless_line_is_rejected_within_bounded_memory() {
         let text: &'static [u8] = text.repeat(1 << 14).leak().as_bytes();
         let mut from = BufReader::with_capacity(1 << 20, Endless(text));
         assert!(!from.fill_buf().unwrap().is_empty());
-        let error = Reader::<_, Plain>::of(format, from).read_all().unwrap_err().to_string();
+        let error = Reader::<_, Plain>::with_format(format, from).read_all().unwrap_err().to_string();
         let expected = format!("is not a line of {format}: it is longer than 64 MiB");
         assert!(error.starts_with("line 1") && error.ends_with(&expected), "{error}");
     }

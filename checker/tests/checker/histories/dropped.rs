@@ -5,7 +5,7 @@ use history::{Format, MutexOp, Operation, Plain, Reader, Txn};
 /// Returns the error for these lines, if they are rejected. Single quotes are replaced with double quotes.
 fn read_error<O: Operation>(format: Format, text: &str) -> Option<String> {
     let text = text.replace('\'', "\"");
-    Reader::<_, O>::of(format, text.as_bytes()).read_all().err().map(|error| error.to_string())
+    Reader::<_, O>::with_format(format, text.as_bytes()).read_all().err().map(|error| error.to_string())
 }
 
 /// Returns an op's invocation and completion in JSON, each with extra fields.
@@ -94,7 +94,7 @@ fn log_line_with_an_unknown_type_is_rejected() {
 #[test]
 fn porcupine_keeps_results_and_reports_unknown_fields() {
     let text = edn("put", ":key \"k\" :value \"a\"", ":type :ok :key \"k\" :result false :shard 2");
-    let mut reader = Reader::<_, Plain>::of(Format::PorcupineKv, text.as_bytes());
+    let mut reader = Reader::<_, Plain>::with_format(Format::PorcupineKv, text.as_bytes());
     let end = format!("{:?}", reader.nth(1));
     assert!(end.contains("result: Some(Bool(false))"), "{end}");
     assert_eq!(reader.unknown_fields().collect::<Vec<_>>(), ["shard"]);
@@ -125,7 +125,8 @@ fn legacy_encoding_is_rejected_with_a_hint() {
     ] {
         let text = text.replace('\'', "\"");
         let bytes: Vec<u8> = text.bytes().map(|byte| if byte == b'?' { 0xF6 } else { byte }).collect();
-        let why = Reader::<_, Plain>::of(format, bytes.as_slice()).read_all().unwrap_err().to_string();
+        let why =
+            Reader::<_, Plain>::with_format(format, bytes.as_slice()).read_all().unwrap_err().to_string();
         assert!(why.starts_with("line 1") && why.contains("Windows-1252"), "{text}: {why}");
     }
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::foreign::outcome_to_json;
 
 fn read<O: Operation>(text: &str) -> Result<History<O, O::Ret>, ReadError> {
-    Reader::of(Format::JepsenEdn, text.as_bytes()).read_all()
+    Reader::with_format(Format::JepsenEdn, text.as_bytes()).read_all()
 }
 
 fn read_error(text: &str) -> String {
@@ -58,7 +58,7 @@ fn knossos_semantics_ignore_failed_cas_and_nil_reads() {
 
 #[test]
 fn literal_semantics_keep_failed_cas_and_nil_reads() {
-    let reader = Reader::<_, Plain>::of(Format::JepsenEdn, KNOSSOS.as_bytes()).by(Reading::Literal);
+    let reader = Reader::<_, Plain>::with_format(Format::JepsenEdn, KNOSSOS.as_bytes()).by(Reading::Literal);
     let ops = ops(&reader.read_all().unwrap());
     assert_eq!(ops[0], json!([0, null, "read", null, { "ok": null }]));
     assert_eq!(ops[2], json!([2, null, "cas", [3, 4], { "ok": [3, 4], "result": false }]));
@@ -68,7 +68,8 @@ fn literal_semantics_keep_failed_cas_and_nil_reads() {
 fn failed_cas_is_a_mismatch_unless_it_names_another_cause() {
     let literal = |end: &str| {
         let text = format!("{{:type :invoke :f :cas :value [1 2]}} {{:type :fail :f :cas {end}}}");
-        let mut reader = Reader::<_, Plain>::of(Format::JepsenEdn, text.as_bytes()).by(Reading::Literal);
+        let mut reader =
+            Reader::<_, Plain>::with_format(Format::JepsenEdn, text.as_bytes()).by(Reading::Literal);
         let Some(Ok(Line::Client(end))) = reader.nth(1) else { panic!("{text}") };
         (matches!(end.kind, history::Kind::Ok(_)), reader.remarks().concat())
     };
@@ -383,7 +384,7 @@ proptest! {
     fn edn_round_trip(steps in steps()) {
         let (written, bytes) = record(Writer::edn(Vec::new()), &steps);
         for reading in [Reading::Knossos, Reading::Literal] {
-            let reader = Reader::<_, Plain>::of(Format::JepsenEdn, bytes.as_slice()).by(reading);
+            let reader = Reader::<_, Plain>::with_format(Format::JepsenEdn, bytes.as_slice()).by(reading);
             let lines: Vec<_> = reader.collect::<Result<_, _>>().unwrap();
             let mut open = std::collections::BTreeMap::new();
             let expected: Vec<_> = written
@@ -404,7 +405,7 @@ proptest! {
     #[test]
     fn edn_conversion_is_lossless(steps in steps()) {
         let convert = |bytes: &[u8], format, mut writer: Writer<Vec<u8>, Plain>| {
-            for line in Reader::<_, Plain>::of(format, bytes) {
+            for line in Reader::<_, Plain>::with_format(format, bytes) {
                 writer.line(line.unwrap()).unwrap();
             }
             writer.into_inner()

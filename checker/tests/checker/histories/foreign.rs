@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 type Ops = History<Plain, Completion>;
 
 fn read(format: Format, text: &str) -> Result<Ops, ReadError> {
-    Reader::of(format, text.as_bytes()).read_all()
+    Reader::with_format(format, text.as_bytes()).read_all()
 }
 
 fn read_error(format: Format, text: &str) -> String {
@@ -78,7 +78,7 @@ fn jepsen_log_treats_failed_cas_as_mismatch() {
 /// Jepsen's 2014 logs default to `Reading::Literal`, but the user can override that.
 #[test]
 fn jepsen_log_ignores_failed_cas_and_nil_by_knossos() {
-    let reader = Reader::<_, Plain>::of(Format::JepsenLog, LOG.as_bytes()).by(Reading::Knossos);
+    let reader = Reader::<_, Plain>::with_format(Format::JepsenLog, LOG.as_bytes()).by(Reading::Knossos);
     let history = reader.read_all().unwrap();
     let ends = ends(&history);
     assert_eq!(ends[0].3, json!({ "fail": "read nil, which may stand for any value" }));
@@ -99,7 +99,7 @@ fn jepsen_log_reports_last_line_without_newline() {
     let begun = "INFO  jepsen.util - 0\t:invoke\t:read\tnil\n";
     for (end, unended) in [("", true), ("\n", false), ("\r", false)] {
         let text = format!("{begun}INFO  jepsen.util - 0\t:ok\t:read\t1{end}");
-        let mut reader = Reader::<_, Plain>::of(Format::JepsenLog, text.as_bytes());
+        let mut reader = Reader::<_, Plain>::with_format(Format::JepsenLog, text.as_bytes());
         assert_eq!(reader.by_ref().map_while(Result::ok).count(), 2);
         assert_eq!((reader.unended(), reader.torn()), (unended, None));
     }
@@ -186,7 +186,7 @@ fn jepsen_log_errors_name_the_problem() {
 
 #[test]
 fn jepsen_log_must_be_utf8() {
-    let mut reader = Reader::<_, Plain>::of(Format::JepsenLog, &b"INFO \xff\n"[..]);
+    let mut reader = Reader::<_, Plain>::with_format(Format::JepsenLog, &b"INFO \xff\n"[..]);
     let error = reader.next().unwrap().unwrap_err().to_string();
     assert!(error.starts_with("line 1 is not a line of jepsen-log: it is not UTF-8"), "{error}");
 }

@@ -15,7 +15,9 @@ fn ops(all: &[(u64, &str, &str, Option<&str>)]) -> History<Op, <Op as Operation>
                 .push(format!("{{:process {process}, :type :ok, :f :{f}, :key \"k\", :value {answered}}}\n"));
         }
     }
-    Reader::of(Format::PorcupineKv, lines.concat().as_bytes()).read_all().expect("the lines are valid")
+    Reader::with_format(Format::PorcupineKv, lines.concat().as_bytes())
+        .read_all()
+        .expect("the lines are valid")
 }
 
 fn sentence(all: &[(u64, &str, &str, Option<&str>)]) -> String {
@@ -109,7 +111,7 @@ fn strings_count_towards_the_memory_limit() {
     let memory = |memory| Budget { memory, ..Budget::default() };
     // Force the WGL search, which stores strings in its states. The default algorithm for this history stores
     // none.
-    let search = Linearizable::new("kv", Kv::of(&history)).with(Setup::by(Choice::Wgl));
+    let search = Linearizable::new("kv", Kv::from_history(&history)).with(Setup::by(Choice::Wgl));
     assert_eq!(search.check(&history, &memory(1 << 17)).word(), "valid");
     let short = search.check(&history, &memory(1 << 15));
     assert_eq!(short, Verdict::Unknown { why: Why::OutOfMemory });

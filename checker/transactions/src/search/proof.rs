@@ -137,8 +137,9 @@ impl<'a> Builder<'a> {
                 let steps: Vec<Step> = links.map(|link| self.step(link)).collect();
                 if let Claim::Before(first, _) = claim {
                     let cycle = [&[first], &steps[..]].concat();
-                    self.kinds
-                        .push(Kind::of(&cycle, |node| self.problem.transactions[node as usize].process));
+                    self.kinds.push(Kind::from_cycle(&cycle, |node| {
+                        self.problem.transactions[node as usize].process
+                    }));
                 }
                 Objection::Cycle(steps)
             }

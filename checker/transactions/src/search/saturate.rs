@@ -46,7 +46,7 @@ struct Closure {
 }
 
 impl Closure {
-    fn of(order: &Order, window: Range<usize>, rows: &Rows) -> Closure {
+    fn new(order: &Order, window: Range<usize>, rows: &Rows) -> Closure {
         let words = rows.len().div_ceil(64);
         let mut closure = Closure { bits: vec![0; rows.len() * words], words };
         for point in &order.points()[window] {
@@ -90,7 +90,7 @@ impl Search<'_> {
         // closure and start over.
         'rounds: loop {
             // `rows` is still valid, because new edges only reorder points within the window.
-            let mut closure = Closure::of(&self.order, window.clone(), &rows);
+            let mut closure = Closure::new(&self.order, window.clone(), &rows);
             meter.tick(window.len() * closure.words / 8)?;
             for questions in &mut groups {
                 let facts = self.facts.all.len();

@@ -109,14 +109,14 @@ pub(crate) fn invalidations<'a>(
         subject.stop();
         Ok(Delays {
             changes: asked.changes,
-            invalidation: Delay::of(invalidations),
-            reply: Delay::of(replies),
+            invalidation: Delay::from_samples(invalidations),
+            reply: Delay::from_samples(replies),
         })
     })
 }
 
 impl Delay {
-    fn of(mut all: Vec<Duration>) -> Delay {
+    fn from_samples(mut all: Vec<Duration>) -> Delay {
         all.sort_unstable();
         let rank = |percent: usize| {
             let place = (all.len() * percent).div_ceil(100).saturating_sub(1);
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn delays_have_a_median_and_a_high_percentile() {
-        let delay = Delay::of((1..=200).rev().map(Duration::from_millis).collect());
+        let delay = Delay::from_samples((1..=200).rev().map(Duration::from_millis).collect());
         assert_eq!((delay.median_ms, delay.p99_ms, delay.max_ms), (100.0, 198.0, 200.0));
     }
 }

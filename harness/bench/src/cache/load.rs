@@ -135,7 +135,7 @@ struct Moment {
 
 impl Moment {
     fn now(shared: &Shared, pids: &[u32]) -> io::Result<Moment> {
-        let cpu = [Usage::of(pids)?.cpu, Usage::of(&[std::process::id()])?.cpu];
+        let cpu = [Usage::measure(pids)?.cpu, Usage::measure(&[std::process::id()])?.cpu];
         Ok(Moment { at: Instant::now(), answered: shared.answered.load(Ordering::Relaxed), cpu })
     }
 }

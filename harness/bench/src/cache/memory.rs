@@ -63,7 +63,7 @@ pub(crate) fn memory<'a>(
             let mut subject = Subject::start(system, &plan).await?;
             let used = |subject: &Subject| {
                 let what = "the memory of a node";
-                Usage::of(&subject.pids()).map_err(|source| Error::Machine { what, source })
+                Usage::measure(&subject.pids()).map_err(|source| Error::Machine { what, source })
             };
             let before = used(&subject)?.memory;
             subject.fill(asked.keys, VALUE).await?;

@@ -98,7 +98,7 @@ pub(super) fn measure(dir: &HistoryDir, options: &Options) -> RowReport {
     let mut with_evidence = 0.0;
     let mut agree = 0_usize;
     for known in &dir.files {
-        let checked = TimedCheck::of(&known.history, &options.bare());
+        let checked = TimedCheck::measure(&known.history, &options.bare());
         let verdict = RunVerdict::from(&checked.verdict);
         report.add(known.history.ops(), &checked.words());
         add_engines(&checked.verdict, &mut report.by);
@@ -108,7 +108,7 @@ pub(super) fn measure(dir: &HistoryDir, options: &Options) -> RowReport {
         }
         times.push(checked.ms);
         if !options.brief {
-            with_evidence += TimedCheck::of(&known.history, options).ms;
+            with_evidence += TimedCheck::measure(&known.history, options).ms;
         }
     }
     if dir.skipped > 0 {

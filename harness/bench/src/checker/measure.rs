@@ -43,7 +43,7 @@ pub(super) struct TimedCheck {
 impl TimedCheck {
     /// Checks the history `options.runs` times, and records the median times. Stops early if a check runs out
     /// of time or memory.
-    pub(super) fn of(history: &TypedHistory, options: &Options) -> TimedCheck {
+    pub(super) fn measure(history: &TypedHistory, options: &Options) -> TimedCheck {
         let (mut times, mut processor) = (Vec::new(), Vec::new());
         loop {
             let before = memory::processor_time();
@@ -111,7 +111,7 @@ fn measure(checks: &Checks, options: &Options, report: &mut RowReport) {
         if !options.brief {
             memory = memory.max(growth(&history, options));
         }
-        let check = TimedCheck::of(&history, &options.bare());
+        let check = TimedCheck::measure(&history, &options.bare());
         report.add(history.ops(), &check.words());
         add_engines(&check.verdict, &mut report.by);
         if !checks.expected.allows((&check.verdict).into()) {

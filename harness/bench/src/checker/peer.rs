@@ -116,11 +116,11 @@ impl Peer {
         let (mut ours, mut theirs): (Vec<TimedCheck>, Vec<PeerResult>) = (Vec::new(), Vec::new());
         for turn in 0..options.runs {
             if turn % 2 == 0 {
-                ours.push(TimedCheck::of(history, &one));
+                ours.push(TimedCheck::measure(history, &one));
                 theirs.push(self.ask(history, files, options.budget.time)?);
             } else {
                 theirs.push(self.ask(history, files, options.budget.time)?);
-                ours.push(TimedCheck::of(history, &one));
+                ours.push(TimedCheck::measure(history, &one));
             }
             if theirs.last().is_some_and(|response| response.verdict == RunVerdict::Unknown) {
                 break;

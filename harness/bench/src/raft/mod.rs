@@ -215,7 +215,7 @@ impl Subject {
             length: bench.turn,
             drain: bench.drain_timeout,
         };
-        let (done, began, ended) = load.run(move || Usage::of(&pids)).await;
+        let (done, began, ended) = load.run(move || Usage::measure(&pids)).await;
         all_alive(&mut self.cluster, self.plan.source())?;
         let machine = |source: io::Error| Error::Machine { what: "the resource usage of a node", source };
         let (began, ended) = (began.map_err(machine)?, ended.map_err(machine)?);

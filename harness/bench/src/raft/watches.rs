@@ -116,8 +116,10 @@ async fn measure(subject: &mut Subject, bench: &Bench) -> Result<WatchFigures, E
     let leader = await_leader(&mut subject.cluster, &system).await?.leader;
     let address = subject.cluster.addresses()[&leader];
     let pids: Vec<u32> = subject.cluster.table().filter_map(|node| node.pid).collect();
-    let memory =
-        || Usage::of(&pids).map_err(|source| Error::Machine { what: "the resource usage of a node", source });
+    let memory = || {
+        Usage::measure(&pids)
+            .map_err(|source| Error::Machine { what: "the resource usage of a node", source })
+    };
     let (mut deliveries, mut bytes_per_idle_watch) = (Vec::new(), None);
     for scenario in SCENARIOS {
         let before = memory()?.memory;

@@ -47,7 +47,7 @@ pub(super) fn applies_to(system: System, situation: &str) -> bool {
 }
 
 impl<'a> Report<'a> {
-    pub(super) fn of(
+    pub(super) fn new(
         arguments: &'a Arguments,
         swept: &'a SweepResult,
         took: Duration,

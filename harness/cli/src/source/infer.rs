@@ -107,7 +107,7 @@ impl Inference {
             "read" => {
                 self.reads = true;
                 if line.answered && self.read.is_none() {
-                    self.read = Shape::of(line.value);
+                    self.read = Shape::from_value(line.value);
                 }
                 None
             }
@@ -166,7 +166,7 @@ impl Inference {
 }
 
 impl Shape {
-    fn of(value: &Value) -> Option<Shape> {
+    fn from_value(value: &Value) -> Option<Shape> {
         match value {
             Value::Null => None,
             Value::Array(_) => Some(Shape::List),

@@ -23,7 +23,7 @@ struct Entry {
 }
 
 impl Entry {
-    fn of(file: usize, line: &Line<Plain, history::Completion>) -> Entry {
+    fn new(file: usize, line: &Line<Plain, history::Completion>) -> Entry {
         match line {
             Line::Client(seen) => Entry {
                 time: seen.time,
@@ -56,7 +56,7 @@ impl Source {
             let mut reader = source.reader::<Plain>().in_any_order().for_copying().ahead();
             while let Some(line) = reader.next() {
                 let line = line.map_err(|error| unreadable(path, format, &error))?;
-                entries.push(Entry::of(file, &line));
+                entries.push(Entry::new(file, &line));
                 lines.push(Some((line, reader.take_extras())));
             }
             let earlier = remarks.notes.len();

@@ -119,7 +119,7 @@ impl Search<'_> {
             let Some(group) = self.failure_in(&explored) else {
                 return self.reduce_syncs(candidates, explored);
             };
-            let remaining = shrink(Example::of(group, &changed), &changed, self.explorer.checker)?;
+            let remaining = shrink(Example::new(group, &changed), &changed, self.explorer.checker)?;
             let Some(first_lost) = remaining.outcome.lost_ops.first() else { break };
             cause = origins[position(*first_lost)];
         }

@@ -73,7 +73,7 @@ impl Node {
         let (id, _) = own.ok_or_else(|| io::Error::other("`node_id` is not among `node_ids`"))?;
 
         let config = Config { bugs, election_min: Duration::from_millis(ELECTION_MS), ..Config::new(id) };
-        let blank = Restored::blank(Membership::of(ids().map(|(id, _)| id)));
+        let blank = Restored::blank(Membership::from_voters(ids().map(|(id, _)| id)));
         let mut output = Output::default();
         let raft = Raft::restart(config.clone(), blank, Now::default(), &mut output);
         let (timers, requests, reads, values) = Default::default();

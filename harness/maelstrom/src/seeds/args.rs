@@ -194,7 +194,7 @@ impl CaseFile {
 
     /// Builds the case file for a case of `test`. Stores the case's own seed, because reduction may have
     /// changed it.
-    pub(crate) fn of(test: &Test, Case { settings, script, .. }: &Case) -> CaseFile {
+    pub(crate) fn new(test: &Test, Case { settings, script, .. }: &Case) -> CaseFile {
         let drawn = match test.seeds.as_ref().and_then(|seeds| seeds.replay.as_ref()) {
             Some(replayed) => replayed.drawn.clone(),
             None => test.draws_settings().then(|| Variation::draw(&test.settings)),

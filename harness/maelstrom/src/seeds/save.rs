@@ -124,7 +124,7 @@ pub(super) fn save(
     put_first(&mut run, finding);
     if let Some(Shrunk { case, run: mut smaller, is_finished, .. }) = shrunk {
         put_first(&mut smaller, finding);
-        let path = CaseFile::of(&of_seed, &case).write(&directory)?;
+        let path = CaseFile::new(&of_seed, &case).write(&directory)?;
         remarks.push(format!("to repeat only the reduced run, add `--replay {path}`"));
         remarks.extend(lost_by_reducing(&run, &smaller));
         planned = case.script.clone();
@@ -154,7 +154,7 @@ pub(super) fn save(
     }
     let mut object = json!(report.full_record());
     object["repetition"] = json!(trial.repetition);
-    object["minimized"] = json!(reduced.as_ref().map(|reduced| CaseFile::of(&of_seed, &reduced.case)));
+    object["minimized"] = json!(reduced.as_ref().map(|reduced| CaseFile::new(&of_seed, &reduced.case)));
     Ok(Saved { directory: directory.path().to_owned(), report, object, reduced })
 }
 

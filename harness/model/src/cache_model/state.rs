@@ -24,7 +24,7 @@ pub(super) struct Shared<T> {
 
 impl<T: Hash> Shared<T> {
     pub(super) fn new(value: T) -> Shared<T> {
-        let handle = Handle::of(&value, 0);
+        let handle = Handle::from_value(&value, 0);
         Shared { value: Arc::new(value), handle }
     }
 

@@ -52,7 +52,7 @@ impl RaftModel {
     /// True if this node has work left that needs no budget: finishing a disk write, abandoning a leadership
     /// transfer, or fetching a snapshot.
     fn has_pending(&self, nodes: &[Handle], node: NodeId) -> bool {
-        let traits = Traits::of(nodes[place(node)]);
+        let traits = Traits::from_node(nodes[place(node)]);
         let abandons = || {
             traits.is_transferring() && !self.transition(nodes[place(node)], Handle(ABANDON_TRANSFER)).quiet
         };
@@ -88,7 +88,7 @@ impl RaftModel {
             let members = node.core().log().membership();
             members.voters().is_empty() || members.decide(&others)
         };
-        Traits::of(nodes[place(leader)]).leads() && nodes.iter().all(decides)
+        Traits::from_node(nodes[place(leader)]).leads() && nodes.iter().all(decides)
     }
 }
 
@@ -103,7 +103,7 @@ struct CalmPhase<'a> {
 
 impl CalmPhase<'_> {
     fn leaders(&self) -> Vec<NodeId> {
-        let leads = |node: &NodeId| Traits::of(self.nodes[place(*node)]).leads();
+        let leads = |node: &NodeId| Traits::from_node(self.nodes[place(*node)]).leads();
         self.model.ids().filter(leads).collect()
     }
 
@@ -122,10 +122,10 @@ impl CalmPhase<'_> {
         }
         self.settle();
         for node in self.model.ids() {
-            if Traits::of(self.nodes[place(node)]).is_transferring() {
+            if Traits::from_node(self.nodes[place(node)]).is_transferring() {
                 self.happen(node, Handle(ABANDON_TRANSFER));
             }
-            let offered = if Traits::of(self.nodes[place(node)]).wants_snapshot() {
+            let offered = if Traits::from_node(self.nodes[place(node)]).wants_snapshot() {
                 self.model.offered(&self.nodes, node)
             } else {
                 None

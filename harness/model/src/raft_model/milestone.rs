@@ -90,7 +90,7 @@ impl Milestone {
 pub(crate) struct Milestones(u32);
 
 impl Milestones {
-    pub(crate) fn of(milestone: Milestone) -> Milestones {
+    pub(crate) fn from_milestone(milestone: Milestone) -> Milestones {
         Milestones(1 << milestone as u32)
     }
 

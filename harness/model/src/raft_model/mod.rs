@@ -401,7 +401,7 @@ impl RaftModel {
         }
         let (node, cause) = self.cause(state, step);
         if let Move::Lose(message) = step {
-            self.reached.add(Milestones::of(Milestone::Lost));
+            self.reached.add(Milestones::from_milestone(Milestone::Lost));
             next.in_flight = without(&state.in_flight, message.0);
             next.failure = if self.is_over(&next) { self.stuck(&next.nodes) } else { None };
             return Some(next);
@@ -454,7 +454,7 @@ impl RaftModel {
 
     fn record_milestones(&self, state: &State, step: Move, transition: &Transition) {
         let mut reached = transition.reached;
-        if reached.has(Milestone::Leader) && state.nodes.iter().any(|node| Traits::of(*node).leads()) {
+        if reached.has(Milestone::Leader) && state.nodes.iter().any(|node| Traits::from_node(*node).leads()) {
             reached.add(Milestone::TwoLeaders);
         }
         if let Move::Duplicate(_) = step {
@@ -512,7 +512,7 @@ impl Model for RaftModel {
             moves.push(Move::Tick);
         }
         for node in self.ids().filter(|node| RaftModel::may_act(state, *node)) {
-            let traits = Traits::of(state.nodes[place(node)]);
+            let traits = Traits::from_node(state.nodes[place(node)]);
             let asked = traits.leads() || self.profile.ask_any_node;
             let can = [
                 (

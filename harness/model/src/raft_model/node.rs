@@ -242,7 +242,7 @@ impl Node {
     /// A node with an empty disk.
     pub(crate) fn empty(id: NodeId, cluster: &ClusterConfig) -> Node {
         let members = if cluster.voters.contains(id) {
-            Membership::of(cluster.voters.iter())
+            Membership::from_voters(cluster.voters.iter())
         } else {
             Membership::default()
         };

@@ -111,7 +111,7 @@ impl Traits {
             | bit(node.may_time_out(cluster), Traits::MAY_TIME_OUT)
     }
 
-    pub(super) fn of(node: Handle) -> Traits {
+    pub(super) fn from_node(node: Handle) -> Traits {
         Traits(node.tag())
     }
 

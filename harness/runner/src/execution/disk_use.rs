@@ -29,7 +29,7 @@ enum Bypass {
 }
 
 impl Bypass {
-    fn of(role: &Role, uses: &BTreeMap<NodeId, DiskUse>, faults: &[InjectedFault]) -> Option<Bypass> {
+    fn new(role: &Role, uses: &BTreeMap<NodeId, DiskUse>, faults: &[InjectedFault]) -> Option<Bypass> {
         let uses = role.nodes().iter().filter_map(|node| uses.get(node)).collect_vec();
         let has_had_blackout = faults.iter().any(
             |injected| matches!(&injected.fault, Fault::Power { nodes } if role.nodes().is_subset(nodes)),
@@ -57,7 +57,7 @@ pub(crate) fn discount_bypassed_disks(ending: &mut Ending, record: &mut RealRun,
     let coverage = &mut record.coverage;
     let mut reasons = Vec::new();
     for role in roles.as_slice() {
-        if let Some(bypass) = Bypass::of(role, disk_uses, &played.faults) {
+        if let Some(bypass) = Bypass::new(role, disk_uses, &played.faults) {
             nodes_without_data.extend(role.nodes());
             reasons.push((role, bypass.describe(role.nodes())));
         }

@@ -79,7 +79,7 @@ pub(crate) struct Drive<'a> {
 
 impl<'a> Drive<'a> {
     /// Creates a driver that executes `ops` against these nodes.
-    pub(crate) fn of(
+    pub(crate) fn new(
         ops: &'a mut dyn Ops,
         connect: impl Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a,
         recorder: &'a Recorder,
@@ -407,7 +407,8 @@ mod tests {
         let recorder = recorder();
         let (mut ops, seen) = ops(&recorder, op, times, 4);
         let far = Instant::now() + Duration::from_mins(1);
-        let end = Drive::of(&mut ops, scripted, &recorder, nodes()).run(far, &CancellationToken::new()).await;
+        let end =
+            Drive::new(&mut ops, scripted, &recorder, nodes()).run(far, &CancellationToken::new()).await;
         assert_eq!(end.unwrap(), End::Done);
         let seen = seen.lock().unwrap().clone();
         assert_eq!(recorder.violations().len(), if op == INVALID_OP { times } else { 0 });
@@ -438,7 +439,7 @@ mod tests {
     async fn only_one_node_gets_ops_during_its_head_start() {
         let recorder = recorder();
         let (mut ops, seen) = ops(&recorder, Op::Read, 6, 4);
-        let mut drive = Drive::of(&mut ops, scripted, &recorder, nodes());
+        let mut drive = Drive::new(&mut ops, scripted, &recorder, nodes());
         drive.give_head_start(NodeId(2), Duration::from_hours(1));
         let end = drive.run(Instant::now() + Duration::from_mins(1), &CancellationToken::new()).await;
         assert_eq!(end.unwrap(), End::Done);
@@ -483,7 +484,7 @@ mod tests {
     async fn phase_ends_at_its_deadline_or_when_cancelled() {
         let recorder = recorder();
         let (mut ops, _) = ops(&recorder, Op::Read, usize::MAX, 2);
-        let mut drive = Drive::of(&mut ops, scripted, &recorder, nodes());
+        let mut drive = Drive::new(&mut ops, scripted, &recorder, nodes());
         let soon = Instant::now() + Duration::from_millis(20);
         let end = drive.run(soon, &CancellationToken::new()).await.unwrap();
         assert_eq!(end, End::OutOfTime);
@@ -499,7 +500,7 @@ mod tests {
     async fn round_reads_each_key_at_every_node_and_then_returns_to_the_workload() {
         let recorder = recorder();
         let (mut ops, seen) = ops(&recorder, Op::Read, 1, 4);
-        let mut drive = Drive::of(&mut ops, scripted, &recorder, nodes());
+        let mut drive = Drive::new(&mut ops, scripted, &recorder, nodes());
         let far = Instant::now() + Duration::from_mins(1);
         let cancel = CancellationToken::new();
         let keys = [Key::new("a"), Key::new("b")];
@@ -520,7 +521,7 @@ mod tests {
     async fn clients_keep_running_during_a_late_fault() {
         let recorder = recorder();
         let (mut ops, _) = ops(&recorder, Op::Read, usize::MAX, 1);
-        let mut drive = Drive::of(&mut ops, scripted, &recorder, nodes());
+        let mut drive = Drive::new(&mut ops, scripted, &recorder, nodes());
         let cancel = CancellationToken::new();
         let end = drive.run_beside_faults(Instant::now(), false, &cancel).await.unwrap();
         assert_eq!((end, recorder.counts().ok), (End::OutOfTime, 0), "there is no fault, and no time");

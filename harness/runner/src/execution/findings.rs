@@ -70,7 +70,7 @@ pub struct Sent {
 
 impl Sent {
     /// Labels `requests` with the op's name, process and history indexes.
-    pub(crate) fn of(witness: &Witness, op: &WitnessOp, requests: Vec<String>) -> Sent {
+    pub(crate) fn new(witness: &Witness, op: &WitnessOp, requests: Vec<String>) -> Sent {
         let name = witness.name_of(op).map_or_else(String::new, |name| format!("{name}, "));
         let last = op.completed.map_or_else(String::new, |line| format!(" to {line}"));
         Sent { op: format!("{name}process {}, index {}{last}", op.process, op.invoked), requests }

@@ -412,7 +412,7 @@ impl Inner {
             Kind::Fail(why) if is_rejected => (LoggedOutcome::Rejection, Some(why.as_str())),
             _ if is_rejected => (LoggedOutcome::Rejection, None),
             Kind::Ok(_) | Kind::Invoke(_) => (LoggedOutcome::Success, None),
-            Kind::Fail(why) => (LoggedOutcome::Failure(Reason::of(why)), Some(why.as_str())),
+            Kind::Fail(why) => (LoggedOutcome::Failure(Reason::from_message(why)), Some(why.as_str())),
             Kind::Info(why) => (LoggedOutcome::Unknown, Some(why.as_str())),
         };
         let began = Time(open.began);

@@ -39,7 +39,7 @@ pub(crate) enum Target {
 impl Target {
     /// Returns `None` if the entry has no target, or if it leaves the choice to the harness, as `all-roles`
     /// does.
-    fn of(entry: &FaultEntry, roles: &Roles) -> Option<Target> {
+    fn new(entry: &FaultEntry, roles: &Roles) -> Option<Target> {
         if let Some(name) = entry.role() {
             return Some(Target::Role(roles.get(name)?.nodes().clone()));
         }
@@ -88,7 +88,7 @@ impl RequiredFault {
             let entries = plan.injection.entries.iter().filter(|entry| entry.name == name).collect_vec();
             if entries.len() > 1 {
                 required.extend(entries.into_iter().filter_map(|entry| {
-                    let target = Target::of(entry, &plan.layout.roles)?;
+                    let target = Target::new(entry, &plan.layout.roles)?;
                     Some(RequiredFault::Entry { entry: entry.clone(), target })
                 }));
             }

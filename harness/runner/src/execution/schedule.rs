@@ -347,7 +347,7 @@ mod tests {
     #[test]
     fn random_clocks_drift_no_more_than_leases_allow() {
         let kinds = vec![Kind::Clock, Kind::Partition];
-        let random = RandomFaults::of(kinds.clone());
+        let random = RandomFaults::from_kinds(kinds.clone());
         let random = Schedule { random: Some(random), ..Schedule::default() };
         for faults in [Faults::from(kinds), random.into()] {
             let plan = Plan { faults, ..raft_plan() };

@@ -190,7 +190,7 @@ mod tests {
     #[test]
     fn request_changing_members_twice_is_detected() {
         let change = |index| {
-            let membership = raft::Membership::of([ONE, OTHER]);
+            let membership = raft::Membership::from_voters([ONE, OTHER]);
             Entry { payload: Payload::Membership(membership.into()), ..entry(index, 5) }
         };
         let mut executions = Executions::default();

@@ -108,7 +108,7 @@ pub(crate) enum Issued {
 impl<M: Machine> Clients<M> {
     /// Creates `concurrency` clients that talk to nodes 1 to `nodes`.
     pub(crate) fn new(ops: Box<dyn Ops<M>>, nodes: u16, concurrency: usize, sessions: bool) -> Clients<M> {
-        let session = |number| Session::of(Process(number));
+        let session = |number| Session::from_process(Process(number));
         Clients {
             ops,
             open: (0..concurrency).map(|_| None).collect(),
@@ -166,7 +166,7 @@ impl<M: Machine> Clients<M> {
         let client = self.client(process);
         if let Some(session) = self.sessions.as_mut().map(|sessions| &mut sessions[client]) {
             if !session.belongs_to(process) {
-                *session = Session::of(process);
+                *session = Session::from_process(process);
             }
             session.assign_id(&mut call);
         }

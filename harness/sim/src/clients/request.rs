@@ -41,7 +41,7 @@ pub(crate) struct Session {
 impl Session {
     /// Creates the session of a client process, using the process number as its ID. The nodes' own sessions
     /// have random 64-bit IDs, so a collision is very unlikely.
-    pub(crate) fn of(process: Process) -> Session {
+    pub(crate) fn from_process(process: Process) -> Session {
         Session { id: SessionId(process.0), seq: 1 }
     }
 
@@ -147,7 +147,7 @@ mod tests {
 
     fn with_id() -> Request<()> {
         let mut call = change();
-        Session::of(Process(3)).assign_id(&mut call);
+        Session::from_process(Process(3)).assign_id(&mut call);
         Request::new(call)
     }
 
@@ -180,14 +180,14 @@ mod tests {
         for response in [REPLY, FAILED, UNKNOWN, LOST, Response::Refused] {
             assert!(!Request::new(change()).should_retry(&response));
             let mut read = Call::Read(());
-            Session::of(Process(3)).assign_id(&mut read);
+            Session::from_process(Process(3)).assign_id(&mut read);
             assert!(!Request::new(read).should_retry(&response), "a read has no ID");
         }
     }
 
     #[test]
     fn request_id_is_used_up_by_reply_only() {
-        let mut session = Session::of(Process(3));
+        let mut session = Session::from_process(Process(3));
         let name = |session: &Session| {
             let mut call = change();
             session.assign_id(&mut call);

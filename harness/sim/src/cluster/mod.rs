@@ -236,7 +236,7 @@ impl<M: Machine> SimCluster<M> {
             breach: None,
             black_box: false,
             ended: Vec::new(),
-            members: (Index(0), Arc::new(Membership::of(ids))),
+            members: (Index(0), Arc::new(Membership::from_voters(ids))),
             membership_unsure_until: 0,
             leader_transfers: LeaderTransfers::default(),
             trace: None,

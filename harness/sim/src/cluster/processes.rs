@@ -156,7 +156,8 @@ impl<M: Machine> SimCluster<M> {
             Identity { cluster: "sim".into(), name: id.to_string(), node: id, members: Vec::new() };
         // Members that join later start without a membership.
         let first = (1..=self.config.nodes).map(NodeId);
-        let members = if id.0 <= self.config.nodes { Membership::of(first) } else { Membership::default() };
+        let members =
+            if id.0 <= self.config.nodes { Membership::from_voters(first) } else { Membership::default() };
         let mut config = Config::new(identity, members, SessionId(self.session_rng.next_u64()));
         let settings = &self.config.settings;
         config.log.segment_size = settings.segment_size;

@@ -30,7 +30,7 @@ pub enum OperatorRequest {
 impl OperatorRequest {
     /// Returns the request kinds that these fault kinds enable, or `None` if they include neither
     /// `membership` nor `transfer`.
-    fn of(kinds: &[Kind]) -> Option<OperatorRequest> {
+    fn from_kinds(kinds: &[Kind]) -> Option<OperatorRequest> {
         let has = |kind| kinds.contains(&kind);
         match (has(Kind::Membership), has(Kind::Transfer)) {
             (true, true) => Some(OperatorRequest::Any),
@@ -232,7 +232,7 @@ impl SimSettings {
     /// those faults.
     #[must_use]
     pub(crate) fn for_faults(self, kinds: &[Kind]) -> SimSettings {
-        match OperatorRequest::of(kinds) {
+        match OperatorRequest::from_kinds(kinds) {
             Some(operator_requests) => SimSettings { operator_requests, ..self },
             None => SimSettings { operator_interval: None, ..self },
         }

@@ -70,7 +70,7 @@ pub(crate) struct Case {
 
 impl Case {
     /// Builds the case that replays the ops and faults of an observed run.
-    pub(crate) fn of(plan: &Plan, config: &RunConfig, observed: &ObservedRun) -> Case {
+    pub(crate) fn from_run(plan: &Plan, config: &RunConfig, observed: &ObservedRun) -> Case {
         Case {
             variant: plan.variant(),
             workload: plan.workload,

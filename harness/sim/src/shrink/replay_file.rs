@@ -147,7 +147,7 @@ impl ReplayFile {
     }
 
     /// Builds the replay file for a case.
-    fn of(case: &Case) -> ReplayFile {
+    fn from_case(case: &Case) -> ReplayFile {
         let RunConfig { seed, nodes, concurrency, time_limit, settings, schedule, bugs, .. } = case.config();
         let limit = Time::default().after(time_limit).0;
         ReplayFile {
@@ -335,7 +335,7 @@ impl Plan {
     pub fn replay_file(&self, seed: u64) -> ReplayFile {
         let config = self.config(seed);
         let observed = self.observe(&config, RunOptions::none());
-        ReplayFile::of(&Case::of(self, &config, &observed))
+        ReplayFile::from_case(&Case::from_run(self, &config, &observed))
     }
 
     /// Reduces the failed run of this seed. `progress` receives the numbers of remaining ops and faults, and
@@ -372,8 +372,8 @@ impl Plan {
             .map_or_else(|| observed.result.outcome.reason(), |failure| failure.reason.clone());
         let is_first = first.is_some_and(|first| first.reason == reason);
         let (case, out_of_budget) =
-            shrink(&Case::of(self, &config, &observed), &reason, is_first, progress, stop)?;
-        let file = ReplayFile::of(&case);
+            shrink(&Case::from_run(self, &config, &observed), &reason, is_first, progress, stop)?;
+        let file = ReplayFile::from_case(&case);
         // Run the reduced case once more to get its trace, even if `stop` is set. Run it from the replay
         // file, to verify that the file reproduces the failure.
         let mut replayed =

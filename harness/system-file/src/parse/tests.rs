@@ -33,7 +33,7 @@ fn file_needs_protocol_start_and_client() {
 #[test]
 fn variation_has_a_value_or_a_list_for_each_name() {
     let file = parse(&format!("{SMALLEST}vary = [{{ nodes = [3, 5], sync = 'on' }}]")).unwrap();
-    assert_eq!(file.variations, [Variation::of(&[("nodes", &["3", "5"]), ("sync", &["on"])])]);
+    assert_eq!(file.variations, [Variation::from_settings(&[("nodes", &["3", "5"]), ("sync", &["on"])])]);
     let error = parse(&format!("{SMALLEST}vary = [{{ nodes = [] }}]")).unwrap_err();
     assert!(error.contains("`vary` has no value for `nodes`"), "{error}");
 }

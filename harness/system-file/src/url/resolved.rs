@@ -77,7 +77,7 @@ impl WrittenUrl {
         if has_tls {
             (scheme.client.complete_tls)(&mut settings, environment)?;
         }
-        let tls = if has_tls { Some(TlsSettings::of(&settings, scheme)?) } else { None };
+        let tls = if has_tls { Some(TlsSettings::from_settings(&settings, scheme)?) } else { None };
 
         let text = |key| settings.get(key).unwrap_or_default().to_owned();
         let startup = Startup {
@@ -141,7 +141,7 @@ fn has_tls(scheme: &Scheme, settings: &ConnectionSettings, hosts: &[Host]) -> Re
 }
 
 impl TlsSettings {
-    fn of(settings: &ConnectionSettings, scheme: &Scheme) -> Result<TlsSettings, Problem> {
+    fn from_settings(settings: &ConnectionSettings, scheme: &Scheme) -> Result<TlsSettings, Problem> {
         // Make the paths absolute, because they are recorded for `harness heal`, which may run in another
         // directory.
         let path = |key| settings.file(key).and_then(|path| std::path::absolute(path).ok());

@@ -58,7 +58,7 @@ impl WrittenUrl {
         let scheme = Scheme::named(name)?;
         let mut url =
             WrittenUrl { scheme, settings: ConnectionSettings::default(), public: format!("{name}://") };
-        let Parts { login, place, query } = Parts::of(rest, scheme)?;
+        let Parts { login, place, query } = Parts::parse(rest, scheme)?;
         url.read_login(login)?;
         if Scheme::has_socket_as_path(name) {
             url.read_socket(place)?;
@@ -224,7 +224,7 @@ struct Parts<'a> {
 impl<'a> Parts<'a> {
     /// Splits the part of a URL that follows `://`. Unescaped delimiters in a password are accepted, unless
     /// another client could mistake part of the password for a host.
-    fn of(text: &'a str, scheme: &Scheme) -> Result<Parts<'a>, Problem> {
+    fn parse(text: &'a str, scheme: &Scheme) -> Result<Parts<'a>, Problem> {
         // The login ends at the last `@` before the query string.
         let mut question_marks = text.match_indices('?').map(|(at, _)| at);
         let first_parameter = question_marks.find(|at| begins_with_parameter(&text[at + 1..]));

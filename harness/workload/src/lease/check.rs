@@ -34,8 +34,10 @@ impl Checker<Op, Ret> for LeasesEndOnTime {
 
         let mut remarks =
             vec![format!("each lease is assumed to last {} s (check --lease-time)", self.0.as_secs())];
-        let is_final =
-            |op: Op| matches!(op, Op::Acquire(number) if Claim::of(number).purpose == Purpose::TakeAtEnd);
+        let is_final = |op: Op| match op {
+            Op::Acquire(number) => Claim::from_number(number).purpose == Purpose::TakeAtEnd,
+            _ => false,
+        };
         if !history.attempts.iter().any(|attempt| is_final(attempt.op)) {
             remarks.push(format!(
                 "not checked: that every lease ends; for that, add {} to the value of each `acquire` that is sent after \
@@ -58,7 +60,7 @@ fn never_freed(history: &History<Op, Ret>, lease: Duration) -> Option<Witness> {
     let mut first_rejections: BTreeMap<Option<&Key>, &Attempt<Op, Ret>> = BTreeMap::new();
     for attempt in history.attempts.iter().filter(|attempt| !attempt.failed()) {
         let (Op::Acquire(number), key) = (attempt.op, attempt.key.as_ref()) else { continue };
-        if Claim::of(number).purpose != Purpose::TakeAtEnd || attempt.ret() != Some(&Ret::Refused) {
+        if Claim::from_number(number).purpose != Purpose::TakeAtEnd || attempt.ret() != Some(&Ret::Refused) {
             first_rejections.remove(&key);
             continue;
         }

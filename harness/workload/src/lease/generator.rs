@@ -190,7 +190,7 @@ impl Generator for Clients {
         }
         let Some(open) = self.open.remove(&seen.process) else { return };
         if let Op::Acquire(number) = open.op {
-            self.acquired(open, Claim::of(number), seen);
+            self.acquired(open, Claim::from_number(number), seen);
         } else {
             // Forget the holder whatever the outcome of the release. If the release had no effect, the lease
             // will expire.

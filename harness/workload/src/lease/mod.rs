@@ -102,7 +102,7 @@ struct Claim {
 impl Claim {
     const HOLDS: u64 = 1_000_000_000;
 
-    fn of(number: u64) -> Claim {
+    fn from_number(number: u64) -> Claim {
         let purpose = match number / Claim::HOLDS {
             0 => Purpose::Take,
             1 => Purpose::TakeAtEnd,

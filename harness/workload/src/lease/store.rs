@@ -35,7 +35,7 @@ impl StoreOps for Leases {
 
     fn begin(&self, op: &Op, key: Option<&Key>) -> (Request, Stage) {
         if let Op::Acquire(number) = *op
-            && matches!(Claim::of(number).purpose, Purpose::Renew | Purpose::Move(_))
+            && matches!(Claim::from_number(number).purpose, Purpose::Renew | Purpose::Move(_))
         {
             return (Request::Range(Keys::One(whole(object(key)))), Stage::Reading);
         }
@@ -60,8 +60,8 @@ impl StoreOps for Leases {
                 NextStep::Over(outcome) => NextStep::Over(outcome),
                 NextStep::Again(request, stage) => NextStep::Again(request, Stage::Lock(stage)),
             },
-            Stage::Reading => extend(Claim::of(number), name, reply)?,
-            Stage::Renewing => NextStep::Over(Outcome::Ok(Ret::of(has_lease))),
+            Stage::Reading => extend(Claim::from_number(number), name, reply)?,
+            Stage::Renewing => NextStep::Over(Outcome::Ok(Ret::from_done(has_lease))),
             Stage::Granting(since) => {
                 let conditions = vec![unchanged(whole(name), since)];
                 let steps = vec![Step::PutWith(Put { key: whole(name), value: text(number) }, new_lease)];
@@ -84,7 +84,7 @@ fn extend(claim: Claim, name: &str, reply: Reply) -> Result<NextStep<Leases>, In
     let lost = NextStep::Over(Outcome::Ok(Ret::Refused));
     let Some(found) = only(reply.range()?, name)? else { return Ok(lost) };
     let lease: u64 = found.number()?;
-    if Claim::of(lease).hold != claim.hold {
+    if Claim::from_number(lease).hold != claim.hold {
         return Ok(lost);
     }
     Ok(if claim.purpose == Purpose::Renew {

@@ -46,6 +46,6 @@ impl Commands for Locks {
             let token = u64::try_from(reply.integer()?).map_err(|_| reply.is_not("a non-negative number"))?;
             return Ok(if token == 0 { Ret::Refused } else { Ret::Token(token) });
         }
-        reply.done().map(Ret::of)
+        reply.done().map(Ret::from_done)
     }
 }

@@ -66,7 +66,7 @@ impl StoreOps for Locks {
         let over = |ret| NextStep::Over(Outcome::Ok(ret));
         let has_lease = reply.answer != Answer::NoLease;
         Ok(match (op, stage) {
-            (Op::Release(_), _) => over(Ret::of(has_lease)),
+            (Op::Release(_), _) => over(Ret::from_done(has_lease)),
             (_, Stage::Reading) => {
                 let found = only(reply.range()?, &String::from_utf8_lossy(&key))?;
                 let known: u64 = found.as_ref().map_or(Ok(0), KeyValue::number)?;

@@ -54,7 +54,7 @@ impl Queue {
     pub(super) fn find(&self, attempts: &Attempts) -> Findings {
         Findings::collect(|findings| {
             for ops in queues_of(attempts).into_values() {
-                let analysis = Analysis::of(self, attempts, ops, findings);
+                let analysis = Analysis::analyze(self, attempts, ops, findings);
                 let taken_unseen = analysis.find_overtaken(findings);
                 // A timed-out dequeue that explains a reordering can't also explain a loss. A non-FIFO queue
                 // may reorder freely, so all of its timeouts remain available to explain losses.

@@ -82,13 +82,13 @@ impl RedisResponse {
 
 impl RespError {
     /// An error that shows the beginning of these bytes.
-    pub fn of(bytes: &[u8]) -> RespError {
+    pub fn from_bytes(bytes: &[u8]) -> RespError {
         RespError(bytes[..bytes.len().min(40)].escape_ascii().to_string())
     }
 }
 
 fn parse(bytes: &[u8], depth: usize) -> Result<Option<(RedisResponse, usize)>, RespError> {
-    let bad = RespError::of;
+    let bad = RespError::from_bytes;
     let Some(end) = bytes.windows(2).position(|pair| pair == b"\r\n") else { return Ok(None) };
     let (kind, text) = bytes[..end].split_first().ok_or_else(|| bad(bytes))?;
     let text = str::from_utf8(text).map_err(|_| bad(bytes))?;

@@ -63,7 +63,7 @@ impl Checker<Op, Ret> for Sessions {
         let mut violations = Vec::new();
         let mut compared = 0;
         for steps in keys.values() {
-            match Versions::of(steps) {
+            match Versions::from_steps(steps) {
                 Ok(mut versions) => {
                     violations.extend(versions.constrain(steps, *self).or_else(|| versions.cycle()));
                     compared += versions.compared;
@@ -105,7 +105,7 @@ struct Versions<'a> {
 }
 
 impl<'a> Versions<'a> {
-    fn of(steps: &[&'a Step]) -> Result<Versions<'a>, String> {
+    fn from_steps(steps: &[&'a Step]) -> Result<Versions<'a>, String> {
         let (positions, writes, known_by, constraints, compared) = Default::default();
         let mut versions = Versions { positions, writes, known_by, constraints, compared };
         for step in steps.iter().filter(|step| !step.failed()) {

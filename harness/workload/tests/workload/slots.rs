@@ -20,7 +20,7 @@ struct Numbers {
 }
 
 impl Numbers {
-    fn of(left: u32) -> Numbers {
+    fn new(left: u32) -> Numbers {
         Numbers { left, every: 0, due: 0, finals: 2, seen: 0 }
     }
 }
@@ -97,7 +97,7 @@ fn info() -> Outcome<()> {
 #[test]
 fn backoff_grows_with_each_failure_and_resets_on_success() {
     for rejected in [fail(), info()] {
-        let mut driver = Driver::new(1, 3, Numbers::of(100));
+        let mut driver = Driver::new(1, 3, Numbers::new(100));
         let mut backoffs = Vec::new();
         for _ in 0..7 {
             let (process, _) = driver.ask().unwrap();
@@ -124,7 +124,7 @@ fn backoff_grows_with_each_failure_and_resets_on_success() {
 
 #[test]
 fn wait_ends_with_the_first_backoff_or_the_generators_time() {
-    let mut driver = Driver::new(3, 3, Numbers { every: 60 * MILLISECOND, ..Numbers::of(100) });
+    let mut driver = Driver::new(3, 3, Numbers { every: 60 * MILLISECOND, ..Numbers::new(100) });
     let (first, _) = driver.ask().unwrap();
     assert_eq!(driver.slots.next(0), Turn::Wait { until: Some(60 * MILLISECOND) });
     driver.end(first, fail());
@@ -137,7 +137,7 @@ fn wait_ends_with_the_first_backoff_or_the_generators_time() {
 
 #[test]
 fn closed_phase_ends_when_open_ops_have_ended() {
-    let mut driver = Driver::new(2, 1, Numbers::of(100));
+    let mut driver = Driver::new(2, 1, Numbers::new(100));
     let (one, two) = (driver.ask().unwrap().0, driver.ask().unwrap().0);
     driver.slots.close();
     driver.end(one, ok());
@@ -157,7 +157,7 @@ fn closed_phase_ends_when_open_ops_have_ended() {
 #[test]
 #[should_panic(expected = "retired")]
 fn retired_process_cannot_end_an_op() {
-    let mut driver = Driver::new(1, 1, Numbers::of(2));
+    let mut driver = Driver::new(1, 1, Numbers::new(2));
     let (process, _) = driver.ask().unwrap();
     driver.end(process, info());
     driver.end(process, ok());
@@ -166,7 +166,7 @@ fn retired_process_cannot_end_an_op() {
 #[test]
 #[should_panic(expected = "no open op")]
 fn op_cannot_end_twice() {
-    let mut driver = Driver::new(1, 1, Numbers::of(2));
+    let mut driver = Driver::new(1, 1, Numbers::new(2));
     let (process, _) = driver.ask().unwrap();
     driver.end(process, ok());
     driver.end(process, ok());
@@ -181,7 +181,7 @@ proptest! {
         fewer in 1_u16..6,
         steps in prop::collection::vec((0_u8..10, 0_usize..8, 0_u64..80), 1..300),
     ) {
-        let mut driver = Driver::new(concurrency, count, Numbers::of(u32::MAX));
+        let mut driver = Driver::new(concurrency, count, Numbers::new(u32::MAX));
         let mut talked_to = nodes(count);
         let mut open: Vec<Process> = Vec::new();
         let mut retired = BTreeSet::new();

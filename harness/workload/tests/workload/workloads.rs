@@ -323,13 +323,13 @@ fn lock_verdict(workload: &Locks, rate: f64, checks_writes: bool) -> &'static st
                 if holds {
                     held.remove(&key);
                 }
-                lock::Ret::of(holds)
+                lock::Ret::from_done(holds)
             }
             lock::Op::Write(token) => {
                 let greatest = written.entry(key).or_default();
                 let done = !checks_writes || token >= *greatest;
                 *greatest = token.max(*greatest);
-                lock::Ret::of(done)
+                lock::Ret::from_done(done)
             }
         }
     };

@@ -21,7 +21,7 @@ pub(crate) struct Content {
 }
 
 impl Content {
-    pub(crate) fn of(bytes: &[u8]) -> Content {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Content {
         let mut content = Content::default();
         content.write(0, bytes);
         content

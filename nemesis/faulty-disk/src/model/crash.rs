@@ -82,7 +82,7 @@ pub struct LostData {
 }
 
 impl<'a> Crash<'a> {
-    pub(super) fn of(before: &'a FileSystem) -> Crash<'a> {
+    pub(super) fn new(before: &'a FileSystem) -> Crash<'a> {
         let dirty = &before.dirty & &before.names.reachable([]);
         let changes = before.names.pending.iter().map(|change| Version { op: change.op, end: 0 });
         let mut choices: Vec<(Subject, Vec<Version>)> = match before.rules.names {

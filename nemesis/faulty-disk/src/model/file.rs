@@ -94,7 +94,7 @@ pub(super) struct Version {
 
 impl File {
     /// A file whose content is durable.
-    pub(super) fn of(content: Content) -> File {
+    pub(super) fn from_content(content: Content) -> File {
         File { current: content.clone(), durable: content, ..File::default() }
     }
 

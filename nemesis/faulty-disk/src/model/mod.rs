@@ -135,7 +135,7 @@ pub(crate) struct Node {
 
 impl Node {
     fn new(kind: Kind, mode: u16, modified: Duration, content: Content) -> Node {
-        let file = File::of(content);
+        let file = File::from_content(content);
         Node {
             kind,
             mode,
@@ -257,7 +257,7 @@ impl FileSystem {
                 let node = Node {
                     last_allocation: number,
                     is_modified_here: true,
-                    ..Node::new(*kind, *mode, now, Content::of(target))
+                    ..Node::new(*kind, *mode, now, Content::from_bytes(target))
                 };
                 self.stored += node.content().stored();
                 self.nodes.insert(inode, node);
@@ -400,7 +400,7 @@ impl FileSystem {
 
     /// Returns the choices that determine the outcome of a power failure at this moment.
     pub fn crash(&self) -> Crash<'_> {
-        Crash::of(self)
+        Crash::new(self)
     }
 
     /// The files as programs see them now.

@@ -19,7 +19,7 @@ struct Arrivals(Vec<String>);
 
 impl Output for Arrivals {
     fn deliver(&mut self, to: NodeId, frame: &[u8], _: Option<&str>) {
-        let segment = Segment::of(frame).unwrap();
+        let segment = Segment::parse(frame).unwrap();
         let flag = [(RST, "reset"), (FIN, "fin")].into_iter().find(|(flag, _)| segment.has(*flag));
         let offset = segment.sequence_number().wrapping_sub(START);
         self.0.push(format!("{to}: {} at {offset}", flag.map_or("data", |(_, name)| name)));

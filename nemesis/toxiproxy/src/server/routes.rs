@@ -61,7 +61,7 @@ struct Problem {
 }
 
 impl Problem {
-    fn of(error: &ApiError) -> Problem {
+    fn from_error(error: &ApiError) -> Problem {
         Problem { error: error.to_string(), status: error.status() }
     }
 }
@@ -80,7 +80,7 @@ fn status(error: &ApiError) -> StatusCode {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        (status(&self), PLAIN, Json(Problem::of(&self))).into_response()
+        (status(&self), PLAIN, Json(Problem::from_error(&self))).into_response()
     }
 }
 
@@ -117,7 +117,7 @@ async fn create(State(proxies): All, body: Body) -> Reply<(StatusCode, Json<Prox
 async fn populate(State(proxies): All, body: Body) -> impl IntoResponse {
     let (proxies, failed) = proxies.populate(decode(body)).await;
     let status = failed.as_ref().map_or(StatusCode::CREATED, status);
-    (status, Json(Populated { error: failed.as_ref().map(Problem::of), proxies }))
+    (status, Json(Populated { error: failed.as_ref().map(Problem::from_error), proxies }))
 }
 
 async fn show(State(proxies): All, Path(name): Path<String>) -> Reply<Json<Proxy>> {

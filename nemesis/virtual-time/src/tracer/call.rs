@@ -42,7 +42,7 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub(super) fn of(process: ThreadId, thread: ThreadId) -> Result<Call, Errno> {
+    pub(super) fn from_thread(process: ThreadId, thread: ThreadId) -> Result<Call, Errno> {
         Ok(Call { process, thread, registers: ptrace::getregs(Pid::from_raw(thread))? })
     }
 

@@ -164,7 +164,7 @@ impl Tracer {
     /// Emulates `rdtsc` and `rdtscp`, which are configured to raise SIGSEGV. Returns false if the thread
     /// stopped at a different instruction.
     pub(super) fn emulate_cycle_counter(&mut self, thread: ThreadId) -> Result<bool, Errno> {
-        let stopped = Call::of(self.thread(thread).process, thread)?;
+        let stopped = Call::from_thread(self.thread(thread).process, thread)?;
         let mut registers = stopped.registers();
         let mut code = [0; RDTSCP.len()];
         if stopped.read(registers.rip, &mut code).is_err() {

@@ -45,7 +45,7 @@ impl Tracer {
     /// Emulates `cpuid` for a thread that got SIGSEGV. Returns false if the thread stopped at a different
     /// instruction.
     pub(super) fn emulate_cpuid(&mut self, thread: ThreadId) -> Result<bool, Errno> {
-        let stopped = Call::of(self.thread(thread).process, thread)?;
+        let stopped = Call::from_thread(self.thread(thread).process, thread)?;
         let mut registers = stopped.registers();
         let mut code = [0; CPUID.len()];
         if stopped.read(registers.rip, &mut code).is_err() || code != CPUID {

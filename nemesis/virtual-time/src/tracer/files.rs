@@ -31,7 +31,7 @@ const MAX_SHORT_BUFFERS: u64 = 4;
 pub(super) struct FileId(libc::dev_t, libc::ino_t);
 
 impl FileId {
-    pub(super) fn of(file: impl AsFd) -> Result<FileId, Errno> {
+    pub(super) fn from_file(file: impl AsFd) -> Result<FileId, Errno> {
         Ok(FileId::from(&fstat(file)?))
     }
 }

@@ -134,7 +134,7 @@ impl Tracer {
 
     /// Registers a newly created thread or process. Returns true if its creator keeps running.
     pub(super) fn on_clone(&mut self, creator: ThreadId) -> Result<bool, Errno> {
-        let call = Call::of(self.thread(creator).process, creator)?;
+        let call = Call::from_thread(self.thread(creator).process, creator)?;
         let child = int(ptrace::getevent(Pid::from_raw(creator))?.cast_unsigned());
         let [flags, _, _, join_address, ..] = call.arguments();
         let flags = match call.number() {

@@ -336,7 +336,7 @@ impl Tracer {
     /// Handles entry to a traced call. Returns true if the thread keeps running.
     fn on_call(&mut self, id: ThreadId) -> Result<bool, Errno> {
         self.record.calls += 1;
-        let call = Call::of(self.thread(id).process, id)?;
+        let call = Call::from_thread(self.thread(id).process, id)?;
         if std::mem::take(&mut self.thread(id).needs_cpuid_trap) {
             let reply = self.trap_cpuid(&call);
             return self.apply_reply(call, reply);

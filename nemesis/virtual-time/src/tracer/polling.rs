@@ -208,7 +208,7 @@ impl Tracer {
             && matches!(wait.kind, WaitKind::Poll { .. } | WaitKind::Select { .. })
         {
             for watched in &wait.files {
-                self.claim_signal_file(call.process, FileId::of(&watched.file)?);
+                self.claim_signal_file(call.process, FileId::from_file(&watched.file)?);
             }
         }
         wait.deadline = timeout.map(|delay| self.after(delay));

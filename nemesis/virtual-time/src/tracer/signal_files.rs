@@ -51,7 +51,7 @@ impl Tracer {
         }
 
         // The call names an existing `signalfd`, so replace its signal mask.
-        let id = FileId::of(self.copy_descriptor(call, int(descriptor))?)?;
+        let id = FileId::from_file(self.copy_descriptor(call, int(descriptor))?)?;
         let file = self.signal_files.iter_mut().find(|file| file.id == id).ok_or(Errno::EINVAL)?;
         file.signals = signals;
         file.process = call.process;
@@ -69,7 +69,7 @@ impl Tracer {
         // Binding to an unnamed address makes the kernel choose a name.
         socket::bind(socket.as_raw_fd(), &UnixAddr::new_unnamed())?;
         socket::connect(socket.as_raw_fd(), &socket::getsockname::<UnixAddr>(socket.as_raw_fd())?)?;
-        let id = FileId::of(&socket)?;
+        let id = FileId::from_file(&socket)?;
         self.signal_files.push(SignalFile {
             id,
             socket,

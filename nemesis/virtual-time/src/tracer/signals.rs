@@ -35,7 +35,7 @@ pub(super) const fn bit(signal: i32) -> u64 {
 struct Status(String);
 
 impl Status {
-    fn of(thread: ThreadId) -> Status {
+    fn read(thread: ThreadId) -> Status {
         Status(fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default())
     }
 
@@ -51,13 +51,13 @@ impl Status {
 
 /// Returns the signals that are pending for a thread or its process.
 pub(super) fn pending_signals(thread: ThreadId) -> u64 {
-    Status::of(thread).pending()
+    Status::read(thread).pending()
 }
 
 /// True if the thread has a pending signal that would interrupt a blocking call. If `blocked` is set, it is
 /// used instead of the thread's signal mask.
 pub(super) fn has_signal(thread: ThreadId, blocked: Option<u64>) -> bool {
-    let status = Status::of(thread);
+    let status = Status::read(thread);
     let ignored = status.set("SigIgn:") | (HARMLESS & !status.set("SigCgt:"));
     status.pending() & !ignored & !blocked.unwrap_or_else(|| status.set("SigBlk:")) != 0
 }
@@ -154,7 +154,7 @@ impl Tracer {
             libc::SYS_rt_sigsuspend => (Some(call.read_words::<1>(set)?[0]), 0, None),
             libc::SYS_rt_sigtimedwait => {
                 let [awaited] = call.read_words(set)?;
-                let blocked = Status::of(call.thread).set("SigBlk:") & !awaited;
+                let blocked = Status::read(call.thread).set("SigBlk:") & !awaited;
                 (Some(blocked), awaited, read_time(call, timeout, NANOSECOND)?)
             }
             _ => (None, 0, None),
@@ -216,7 +216,7 @@ impl Tracer {
                 Some((_, wait)) => wait.blocked_signals(),
                 None => None,
             };
-            blocked.unwrap_or_else(|| Status::of(thread.id).set("SigBlk:")) & bit(signal) == 0
+            blocked.unwrap_or_else(|| Status::read(thread.id).set("SigBlk:")) & bit(signal) == 0
         });
         receiver.map(|thread| thread.id)
     }

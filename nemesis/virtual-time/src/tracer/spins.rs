@@ -51,7 +51,7 @@ impl Tracer {
     /// Single-steps one instruction and returns its position. Returns `None` if the instruction is a system
     /// call, or if the thread gets a signal or exits.
     fn step(&mut self, id: ThreadId) -> Result<Option<Point>, Errno> {
-        let stopped = Call::of(self.thread(id).process, id)?;
+        let stopped = Call::from_thread(self.thread(id).process, id)?;
         let instruction = stopped.registers().rip;
         let mut code = [0; SYSCALL.len()];
         if stopped.read(instruction, &mut code).is_err() || code == SYSCALL {

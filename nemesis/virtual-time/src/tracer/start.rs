@@ -44,8 +44,10 @@ impl Tracer {
         let (stdout, stdout_writer) = io::pipe()?;
         let (stderr, stderr_writer) = io::pipe()?;
         let input = Input::new(stdin)?;
-        let outputs =
-            [(Stream::Stdout, FileId::of(&stdout)?, stdout), (Stream::Stderr, FileId::of(&stderr)?, stderr)];
+        let outputs = [
+            (Stream::Stdout, FileId::from_file(&stdout)?, stdout),
+            (Stream::Stderr, FileId::from_file(&stderr)?, stderr),
+        ];
         let watchdog = Watchdog::start()?;
         let hosts = cluster.map(|cluster| Hosts::new(cluster, seed)).transpose()?;
 
@@ -134,7 +136,7 @@ impl Tracer {
     /// calls. In a cluster, it gets a [replacement vDSO](super::vdso) instead. The 16 `AT_RANDOM` bytes are
     /// generated from the seed.
     pub(super) fn prepare_program(&mut self, process: ThreadId) -> Result<(), Errno> {
-        let stopped = Call::of(process, process)?;
+        let stopped = Call::from_thread(process, process)?;
         if self.hosts.is_some() {
             self.thread(process).needs_cpuid_trap = true;
             self.record.programs.extend(fs::read_link(format!("/proc/{process}/exe")));

@@ -270,7 +270,7 @@ struct Clients {
 }
 
 impl Clients {
-    fn of(server: Server) -> Clients {
+    fn connect(server: Server) -> Clients {
         let connect = |_| {
             let stream = TcpStream::connect(server.stream.peer_addr().unwrap()).unwrap();
             stream.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -401,7 +401,7 @@ fn invalidations_match_redis() {
         return println!("skipped: redis-server is not installed");
     };
     let ours = start(env!("CARGO_BIN_EXE_cache-server"), directory.path(), &[]).unwrap();
-    let (mut ours, mut redis) = (Clients::of(ours), Clients::of(redis));
+    let (mut ours, mut redis) = (Clients::connect(ours), Clients::connect(redis));
     let mut random = Random::seeded();
     let mut steps = Vec::new();
     let count = if std::env::var_os("HARNESS_NIGHT").is_some() { 20_000 } else { 2_500 };

@@ -114,7 +114,7 @@ fn client_that_reads_no_replies_is_closed_at_the_limit() {
 #[test]
 fn listed_client_can_be_killed() {
     let server = Running::start();
-    let mut victim = Client::of(server.address);
+    let mut victim = Client::connect(server.address);
     let id = victim.ask("CLIENT SETNAME victim; CLIENT ID").replace(':', "");
     let list = server.ask(b"CLIENT LIST\r\n");
     assert!(list.contains(&format!("id={id} addr=")) && list.contains(" name=victim "), "{list}");

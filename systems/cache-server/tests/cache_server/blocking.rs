@@ -12,10 +12,10 @@ pub(crate) fn until_blocked(client: &mut Client, count: usize) {
 
 /// Connects a client for each command, and lets them block one after the other.
 fn block<const N: usize>(server: &Running, commands: [&str; N]) -> [Client; N] {
-    let mut observer = Client::of(server.address);
+    let mut observer = Client::connect(server.address);
     let mut count = 0;
     commands.map(|command| {
-        let mut client = Client::of(server.address);
+        let mut client = Client::connect(server.address);
         client.send(command);
         count += 1;
         until_blocked(&mut observer, count);
@@ -28,7 +28,7 @@ fn waiters_are_served_in_the_order_in_which_they_blocked() {
     let server = Running::start();
     let waiters =
         block(&server, ["BLPOP jobs 0", "BLMPOP 0 2 other jobs LEFT COUNT 2", "BLPOP other jobs 0"]);
-    assert_eq!(Client::of(server.address).ask("RPUSH jobs a b c d e; LRANGE jobs 0 -1"), "*1 e");
+    assert_eq!(Client::connect(server.address).ask("RPUSH jobs a b c d e; LRANGE jobs 0 -1"), "*1 e");
     assert_eq!(
         waiters.map(|mut client| client.receive().line()),
         ["*2 jobs a", "*2 jobs *2 b c", "*2 jobs d"]
@@ -39,7 +39,7 @@ fn waiters_are_served_in_the_order_in_which_they_blocked() {
 fn blocking_move_wakes_the_waiters_of_its_destination() {
     let server = Running::start();
     let waiters = block(&server, ["BLPOP second 0", "BLMOVE first second LEFT RIGHT 0"]);
-    assert_eq!(Client::of(server.address).ask("RPUSH first a; EXISTS first second"), ":0");
+    assert_eq!(Client::connect(server.address).ask("RPUSH first a; EXISTS first second"), ":0");
     assert_eq!(waiters.map(|mut client| client.receive().line()), ["*2 second a", "a"]);
 }
 
@@ -47,7 +47,7 @@ fn blocking_move_wakes_the_waiters_of_its_destination() {
 fn waiter_sees_only_the_result_of_a_transaction() {
     let server = Running::start();
     let [mut waiter] = block(&server, ["BZPOPMIN jobs 0"]);
-    let mut client = Client::of(server.address);
+    let mut client = Client::connect(server.address);
     client.ask("MULTI; ZADD jobs 1 removed; DEL jobs; RPUSH jobs wrong-type; EXEC");
     client.ask("MULTI; DEL jobs; ZADD jobs 2 late; ZADD jobs 1 early; EXEC");
     assert_eq!(waiter.receive().line(), "*3 jobs early 1");
@@ -56,7 +56,7 @@ fn waiter_sees_only_the_result_of_a_transaction() {
 #[test]
 fn timeout_ends_the_wait_and_the_pipeline_continues() {
     let server = Running::start();
-    let mut client = Client::of(server.address);
+    let mut client = Client::connect(server.address);
     assert_eq!(client.send("BRPOP jobs 0.01\r\nPING").receive().line(), "*-1");
     assert_eq!(client.receive().line(), "+PONG");
 }
@@ -65,7 +65,7 @@ fn timeout_ends_the_wait_and_the_pipeline_continues() {
 fn disconnected_waiter_pops_nothing() {
     let server = Running::start();
     drop(block(&server, ["BLPOP jobs 0"]));
-    let mut client = Client::of(server.address);
+    let mut client = Client::connect(server.address);
     until_blocked(&mut client, 0);
     assert_eq!(client.ask("RPUSH jobs a; LLEN jobs"), ":1");
 }
@@ -73,7 +73,7 @@ fn disconnected_waiter_pops_nothing() {
 #[test]
 fn waiter_can_be_unblocked() {
     let server = Running::start();
-    let (mut waiter, mut client) = (Client::of(server.address), Client::of(server.address));
+    let (mut waiter, mut client) = (Client::connect(server.address), Client::connect(server.address));
     let id = waiter.ask("CLIENT ID");
     waiter.send("BLPOP jobs 0");
     until_blocked(&mut client, 1);
@@ -84,7 +84,7 @@ fn waiter_can_be_unblocked() {
 #[test]
 fn stream_entry_wakes_every_reader_that_is_behind_it() {
     let server = Running::start();
-    let mut client = Client::of(server.address);
+    let mut client = Client::connect(server.address);
     client.ask("XADD log 1 f old");
     let [mut ahead, mut first, mut second] = block(
         &server,
@@ -103,7 +103,7 @@ fn stream_entry_wakes_every_reader_that_is_behind_it() {
 #[test]
 fn stream_reader_keeps_its_position_when_the_key_is_replaced() {
     let server = Running::start();
-    let mut client = Client::of(server.address);
+    let mut client = Client::connect(server.address);
     client.ask("XADD log MAXLEN 0 5 f trimmed");
     let [mut reader] = block(&server, ["XREAD BLOCK 0 STREAMS log $"]);
     client.ask("DEL log; XADD log 4 f early; XADD new 6 f late; RENAME new log");
@@ -113,7 +113,7 @@ fn stream_reader_keeps_its_position_when_the_key_is_replaced() {
 #[test]
 fn plus_reads_the_last_entry_that_exists() {
     let server = Running::start();
-    let mut client = Client::of(server.address);
+    let mut client = Client::connect(server.address);
     client.ask("XADD log 1 f a; XADD log 2 f b; XADD log 3 f c; XDEL log 3; XADD empty MAXLEN 0 1 f a");
     let last = "*2 log *1 *2 2-0 *2 f b";
     assert_eq!(client.ask("XREAD COUNT 5 BLOCK 0 STREAMS missing log empty + + +"), format!("*1 {last}"));

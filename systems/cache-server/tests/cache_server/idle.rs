@@ -50,15 +50,15 @@ fn check_timeout(nodes: &[&Running]) {
     };
     set_timeout(0);
     let mut worker = blocked_client(nodes[0]);
-    let mut subscriber = Client::of(nodes[0].address);
+    let mut subscriber = Client::connect(nodes[0].address);
     subscriber.ask("SUBSCRIBE news");
-    let mut idle = Client::of(nodes[0].address);
+    let mut idle = Client::connect(nodes[0].address);
     idle.ask("GET a");
 
     set_timeout(1);
     assert!(idle.is_closed());
     // This client connects a whole timeout after the others, and never sends anything.
-    assert!(Client::of(nodes[0].address).is_closed());
+    assert!(Client::connect(nodes[0].address).is_closed());
 
     set_timeout(0);
     nodes[0].ask(b"PUBLISH news hello\r\nRPUSH jobs first\r\n");

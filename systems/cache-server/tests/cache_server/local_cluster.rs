@@ -27,9 +27,9 @@ fn address_in(line: &str) -> SocketAddr {
 fn ask(entry: SocketAddr, command: &str) -> String {
     let start = Instant::now();
     loop {
-        let mut reply = Client::of(entry).ask(command);
+        let mut reply = Client::connect(entry).ask(command);
         if reply.starts_with("-MOVED") {
-            reply = Client::of(address_in(&reply)).ask(command);
+            reply = Client::connect(address_in(&reply)).ask(command);
         }
         if !reply.starts_with('-') || start.elapsed() > TIMEOUT {
             return reply;
@@ -85,7 +85,7 @@ fn unsharded_cluster_prints_its_sentinels() {
     assert_eq!(sentinels.len(), 3, "{line}");
     until(lines, "the cluster is ready");
     for sentinel in sentinels {
-        assert_eq!(Client::of(sentinel).ask("ROLE"), "*2 sentinel *1 mymaster");
+        assert_eq!(Client::connect(sentinel).ask("ROLE"), "*2 sentinel *1 mymaster");
     }
 
     writeln!(actions, "quit").unwrap();

@@ -122,7 +122,7 @@ fn redis_commands_show_the_replicas() {
         (info.contains("role:master\r\nconnected_slaves:2\r\n") && lists(0) && lists(1)).then_some(())
     });
     until("ROLE lists both replicas", || {
-        let role = Client::of(cluster.nodes[0].address).send("ROLE").receive();
+        let role = Client::connect(cluster.nodes[0].address).send("ROLE").receive();
         let ports: Vec<u16> = role.1[2].1.iter().map(|replica| replica.1[1].0.parse().unwrap()).collect();
         (role.1[0].0 == "master" && ports == replicas).then_some(())
     });

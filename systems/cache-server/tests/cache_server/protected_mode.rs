@@ -31,13 +31,13 @@ fn only_loopback_is_admitted_without_a_password() {
             let server = Running::start_with(&["--bind", bind]);
             server.until_logged("protected mode denies clients on other hosts");
             for host in ["127.0.0.1", "::1"] {
-                assert_eq!(Client::of(at(host, server.address)).ask("PING"), "+PONG");
+                assert_eq!(Client::connect(at(host, server.address)).ask("PING"), "+PONG");
             }
             assert_denied(at(REMOTE, server.address));
             assert_denied(at(REMOTE_V6, server.address));
         }
         let server = Running::start_with(&["--bind", "*", "--requirepass", "sesame"]);
-        assert_eq!(Client::of(at(REMOTE, server.address)).ask("AUTH sesame; PING"), "+PONG");
+        assert_eq!(Client::connect(at(REMOTE, server.address)).ask("AUTH sesame; PING"), "+PONG");
     });
 }
 
@@ -46,13 +46,13 @@ fn setting_can_change_at_runtime() {
     in_namespace(|| {
         let server = Running::start_with(&["--bind", "*", "--protected-mode", "no"]);
         let remote = at(REMOTE, server.address);
-        let [mut admin, mut other] = [remote; 2].map(Client::of);
+        let [mut admin, mut other] = [remote; 2].map(Client::connect);
         assert_eq!(other.ask("CONFIG GET protected-mode"), "*2 protected-mode no");
         assert_eq!(admin.ask("CONFIG SET protected-mode yes"), "+OK");
         assert!(admin.is_closed() && other.is_closed());
         assert_denied(remote);
         assert_eq!(server.ask(b"CONFIG SET protected-mode no\r\n"), "+OK\r\n");
-        assert_eq!(Client::of(remote).ask("PING"), "+PONG");
+        assert_eq!(Client::connect(remote).ask("PING"), "+PONG");
     });
 }
 
@@ -68,7 +68,7 @@ fn acl_file_must_close_the_default_user() {
 
         write("user default off");
         assert_eq!(server.ask(b"ACL LOAD\r\n"), "+OK\r\n");
-        let [mut admin, mut stranger] = [remote; 2].map(Client::of);
+        let [mut admin, mut stranger] = [remote; 2].map(Client::connect);
         assert!(stranger.ask("GET a").starts_with("-NOAUTH"));
 
         // A client that connected earlier must not become the `default` user.
@@ -120,18 +120,19 @@ fn relay_and_sentinel_port_are_protected() {
     in_namespace(|| {
         let cluster = Cluster::start_unsharded(&["--bind", "*"]);
         with_stable_primary(&cluster, |primary, replica| {
-            let protect = |node, choice| Client::of(node).ask(&format!("CONFIG SET protected-mode {choice}"));
+            let protect =
+                |node, choice| Client::connect(node).ask(&format!("CONFIG SET protected-mode {choice}"));
             let remote = at(REMOTE, replica.address);
             protect(primary.address, "no");
             protect(replica.address, "yes");
             assert_denied(remote);
 
             protect(replica.address, "no");
-            let mut relayed = Client::of(remote);
+            let mut relayed = Client::connect(remote);
             assert_eq!(relayed.ask("SET a 1"), "+OK");
             protect(primary.address, "yes");
             assert!(relayed.is_closed());
-            assert!(Client::of(remote).ask("GET a").starts_with("-DENIED"));
+            assert!(Client::connect(remote).ask("GET a").starts_with("-DENIED"));
         });
 
         let [peer, sentinel] = [free_port(), free_port()];

@@ -9,7 +9,8 @@ use crate::running::Running;
 #[test]
 fn message_reaches_channels_patterns_and_shard_channels() {
     let server = Running::start();
-    let [mut channel, mut pattern, mut shard, mut publisher] = [(); 4].map(|()| Client::of(server.address));
+    let [mut channel, mut pattern, mut shard, mut publisher] =
+        [(); 4].map(|()| Client::connect(server.address));
     assert_eq!(channel.ask("SUBSCRIBE news"), "*3 subscribe news :1");
     assert_eq!(pattern.ask("HELLO 3; PSUBSCRIBE n*"), ">3 psubscribe n* :1");
     assert_eq!(shard.ask("SSUBSCRIBE news"), "*3 ssubscribe news :1");
@@ -27,7 +28,7 @@ fn message_reaches_channels_patterns_and_shard_channels() {
 #[test]
 fn slow_subscriber_is_disconnected() {
     let server = Running::start();
-    let (mut subscriber, mut publisher) = (Client::of(server.address), Client::of(server.address));
+    let (mut subscriber, mut publisher) = (Client::connect(server.address), Client::connect(server.address));
     subscriber.ask("SUBSCRIBE news");
     assert_eq!(publisher.ask("CONFIG SET pubsub-buffer-limit 1mb"), "+OK");
     let publish = "EVAL 'return redis.call(\"publish\", \"news\", string.rep(\"x\", 500000))' 0";
@@ -38,8 +39,8 @@ fn slow_subscriber_is_disconnected() {
 #[test]
 fn script_cannot_publish_without_limit() {
     let server = Running::start();
-    let mut subscriber = Client::of(server.address);
-    let mut publisher = Client::of(server.address);
+    let mut subscriber = Client::connect(server.address);
+    let mut publisher = Client::connect(server.address);
     subscriber.ask("SUBSCRIBE news");
     let publish = |count| {
         let script = format!(
@@ -50,14 +51,14 @@ fn script_cannot_publish_without_limit() {
     // The 64 MiB limit on published data applies to each request separately.
     assert_eq!(publisher.ask(&publish(10)), ":1");
     assert_eq!(publisher.ask(&publish(60)), ":1");
-    let mut second_subscriber = Client::of(server.address);
+    let mut second_subscriber = Client::connect(server.address);
     second_subscriber.ask("SUBSCRIBE news");
     assert!(publisher.ask(&publish(70)).contains("at most 64 MiB"));
 }
 
 /// Executes commands. Returns the notifications that each of them causes.
 fn notifications(server: &Server, commands: &[String]) -> Vec<Vec<String>> {
-    let [mut client, mut subscriber] = [(); 2].map(|()| Client::of(server.stream.peer_addr().unwrap()));
+    let [mut client, mut subscriber] = [(); 2].map(|()| Client::connect(server.stream.peer_addr().unwrap()));
     assert_eq!(client.ask("CONFIG SET notify-keyspace-events KA"), "+OK");
     subscriber.ask("PSUBSCRIBE *");
     let caused_by = |command: &String| {

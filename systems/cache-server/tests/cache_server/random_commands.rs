@@ -184,7 +184,7 @@ fn normalize(command: &str, reply: &mut Reply, queued: &mut Vec<String>) {
 }
 
 fn replies(server: &Server, steps: &[Step]) -> Vec<String> {
-    let mut clients = [0, 1].map(|_| (Client::of(server.stream.peer_addr().unwrap()), Vec::new()));
+    let mut clients = [0, 1].map(|_| (Client::connect(server.stream.peer_addr().unwrap()), Vec::new()));
     assert_eq!(clients[0].0.ask("FLUSHALL"), "+OK");
     let ask = |(client, command): &Step| {
         let (client, queued) = &mut clients[*client];

@@ -31,7 +31,7 @@ pub(crate) fn with_stable_primary(cluster: &Cluster, scenario: impl Fn(&Running,
 /// Returns a client of `node` that is blocked in `BLPOP` on the list `jobs`.
 pub(crate) fn blocked_client(node: &Running) -> Client {
     until("the client is blocked", || {
-        let mut client = Client::of(node.address);
+        let mut client = Client::connect(node.address);
         let id = client.ask("CLIENT ID");
         client.send("BLPOP jobs 0");
         let request = format!("CLIENT LIST ID {}\r\n", id.strip_prefix(':')?);
@@ -49,7 +49,7 @@ fn relayed_connection_behaves_like_a_direct_connection() {
         assert!(responses.starts_with("+OK\r\n*5\r\n$5\r\nslave\r\n"), "{responses}");
         assert!(responses.contains("smallest_set:") && responses.ends_with("$2\r\n@1\r\n"), "{responses}");
 
-        let mut client = Client::of(replica.address);
+        let mut client = Client::connect(replica.address);
         assert!(client.ask("MULTI; GET a; INFO replication; EXEC").contains("role:master"));
         assert!(client.ask("HELLO 3; CONFIG GET maxmemory").starts_with("%1 "));
         assert_eq!(client.ask("SUBSCRIBE news"), ">3 subscribe news :1");
@@ -99,7 +99,7 @@ fn primary_denies_a_user_whom_the_relay_would_allow() {
         write_rules("-role");
         assert_eq!(replica.ask(b"ACL LOAD\r\n"), "+OK\r\n");
 
-        let mut client = Client::of(replica.address);
+        let mut client = Client::connect(replica.address);
         assert!(client.ask("AUTH app wrong").starts_with("-WRONGPASS"));
         assert_eq!(client.ask("AUTH app sesame; GET a"), "$-1");
         for command in ["SET a 1", "CONFIG GET maxmemory", "ROLE"] {
@@ -118,7 +118,7 @@ fn isolated_node_rejects_new_clients_but_still_executes_node_commands() {
 
     cluster.nodes[(primary + 2) % 3].process.kill().unwrap();
     cluster.nodes[primary].process.pause().unwrap();
-    let mut client = Client::of(cluster.nodes[replica].address);
+    let mut client = Client::connect(cluster.nodes[replica].address);
     assert_eq!(client.ask("PING"), "+PONG");
     assert!(client.ask("CACHE STATUS LOCAL").contains("smallest_set:"));
     assert!(client.ask("GET a").starts_with("-LOADING"));
@@ -143,7 +143,7 @@ pub(crate) fn cluster_with_two_copies() -> (Cluster, usize, usize) {
 /// Returns a client of `node` that has reached the primary, and sets `runs` to 0.
 fn connected_client(node: &Running) -> Client {
     until("the primary serves the client", || {
-        let mut client = Client::of(node.address);
+        let mut client = Client::connect(node.address);
         (client.ask("SET runs 0") == "+OK").then_some(client)
     })
 }
@@ -159,7 +159,7 @@ fn relayed_client_gets_the_response_of_a_slow_script() {
 fn client_gets_its_response_after_a_long_pause_of_the_replica() {
     let (mut cluster, primary, replica) = cluster_with_two_copies();
     let mut relayed = connected_client(&cluster.nodes[replica]);
-    let mut other = Client::of(cluster.nodes[primary].address);
+    let mut other = Client::connect(cluster.nodes[primary].address);
     other.ask("CONFIG SET busy-reply-threshold 1; SLOWLOG RESET");
 
     // Pause the replica during the script, so that the response waits for its acknowledgment.

@@ -11,7 +11,7 @@ const KEYS: usize = 400;
 
 /// Returns the names of the nodes that hold each key, with the primary first.
 fn holders(cluster: &Cluster) -> Vec<Vec<String>> {
-    let mut client = crate::client::Client::of(cluster.nodes[0].address);
+    let mut client = crate::client::Client::connect(cluster.nodes[0].address);
     let mut locate = |key| {
         let reply = client.send(&format!("CACHE LOCATE key{key}")).receive();
         reply.1[5].1.iter().map(|node| node.1[0].0.clone()).collect()

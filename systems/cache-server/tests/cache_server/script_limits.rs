@@ -17,7 +17,7 @@ const CREDIT: &str = r#"redis.call("incr", "to")"#;
 #[test]
 fn time_limit_leaves_no_half() {
     let server = Running::start();
-    let mut client = Client::of(server.address);
+    let mut client = Client::connect(server.address);
     let slow = spin(0.2);
     client.ask("CONFIG SET script-time-limit 100");
     for commands in [
@@ -47,8 +47,8 @@ fn time_limit_leaves_no_half() {
 #[test]
 fn size_limits_apply_only_until_the_first_write() {
     let server = Running::start();
-    let mut client = Client::of(server.address);
-    let mut subscriber = Client::of(server.address);
+    let mut client = Client::connect(server.address);
+    let mut subscriber = Client::connect(server.address);
     subscriber.ask("SUBSCRIBE news");
     client.ask("CONFIG SET script-time-limit 0");
     let mebibyte = r#"local m = ("x"):rep(2^10):rep(2^10)"#;
@@ -60,7 +60,7 @@ fn size_limits_apply_only_until_the_first_write() {
         let reply = client.ask(&format!("MSET from 1 to 0; EVAL '{mebibyte} {work} {DEBIT} {CREDIT}' 0"));
         assert_eq!(client.ask("MGET from to"), "*2 1 0", "{work}: {reply}");
 
-        subscriber = Client::of(server.address);
+        subscriber = Client::connect(server.address);
         subscriber.ask("SUBSCRIBE news");
         let reply = client.ask(&format!("EVAL '{DEBIT} {mebibyte} {work} {CREDIT}' 0"));
         assert_eq!(client.ask("MGET from to"), "*2 0 1", "{work}: {reply}");
@@ -75,7 +75,10 @@ fn time_advances_in_a_script_but_keys_do_not_expire() {
     let server = Running::start();
     let script = r#"redis.call("set", "k", "kept", "px", 1) local start = redis.call("time")[1]
         while redis.call("time")[1] - start < 2 do end return redis.call("get", "k")"#;
-    assert_eq!(Client::of(server.address).ask(&format!("EVAL '{}' 0", script.replace('\n', ""))), "kept");
+    assert_eq!(
+        Client::connect(server.address).ask(&format!("EVAL '{}' 0", script.replace('\n', ""))),
+        "kept"
+    );
 }
 
 #[test]
@@ -85,7 +88,7 @@ fn script_that_is_too_large_to_replicate_is_discarded() {
     let (cluster, primary, replica) = cluster_with_two_copies();
     cluster.ask(b"MSET from 1 to 0\r\n");
     let fill = r#"local m = ("x"):rep(2^12):rep(2^12) for i = 1, 70 do redis.call("set", "large", m) end"#;
-    let mut client = Client::of(cluster.nodes[primary].address);
+    let mut client = Client::connect(cluster.nodes[primary].address);
     client.send(&format!("EVAL '{DEBIT} {fill} {CREDIT}' 0"));
 
     assert!(client.is_closed());
@@ -97,14 +100,14 @@ fn script_that_is_too_large_to_replicate_is_discarded() {
 #[test]
 fn script_finishes_after_its_client_has_gone() {
     let server = Running::start();
-    Client::of(server.address).send(&format!("EVAL '{DEBIT} {} {CREDIT}' 0", spin(0.1)));
-    poll(|| Client::of(server.address).ask("MGET from to"), |balances| balances == "*2 -1 1");
+    Client::connect(server.address).send(&format!("EVAL '{DEBIT} {} {CREDIT}' 0", spin(0.1)));
+    poll(|| Client::connect(server.address).ask("MGET from to"), |balances| balances == "*2 -1 1");
 }
 
 #[test]
 fn signal_ends_an_infinite_loop_that_has_written() {
     let mut server = Running::start();
-    let [mut client, mut other] = [server.address; 2].map(Client::of);
+    let [mut client, mut other] = [server.address; 2].map(Client::connect);
     client.ask("CONFIG SET busy-reply-threshold 10");
     client.send(&format!("EVAL '{DEBIT} while true do end' 0"));
     poll(|| other.ask("GET k"), |reply| reply.starts_with("-BUSY"));

@@ -17,7 +17,7 @@ fn is_open(port: &Port) -> bool {
 }
 
 fn connect(port: &Port) -> Client {
-    until("the Sentinel port is open", || is_open(port).then(|| Client::of(port.address())))
+    until("the Sentinel port is open", || is_open(port).then(|| Client::connect(port.address())))
 }
 
 fn sentinel(cluster: &Cluster, node: usize) -> Client {

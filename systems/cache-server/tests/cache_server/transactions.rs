@@ -73,7 +73,7 @@ fn cluster_rejects_cross_slot_access_and_other_databases() {
 #[test]
 fn scan_returns_keys_that_stay_while_others_come_and_go() {
     let server = Running::start();
-    let mut client = Client::of(server.address);
+    let mut client = Client::connect(server.address);
     let each = |call: &str, prefix: &str| {
         format!("EVAL 'for n = 1, 3000 do redis.call(ARGV[1], ARGV[2] .. n, 1) end' 0 {call} {prefix}:")
     };
@@ -92,7 +92,7 @@ fn scan_returns_keys_that_stay_while_others_come_and_go() {
 #[test]
 fn any_change_of_a_watched_key_aborts_the_transaction() {
     let server = Running::start();
-    let [mut client, mut other] = [server.address; 2].map(Client::of);
+    let [mut client, mut other] = [server.address; 2].map(Client::connect);
     let changes = [
         "SET k 2",
         "DEL k",
@@ -114,7 +114,7 @@ fn any_change_of_a_watched_key_aborts_the_transaction() {
 #[test]
 fn expiry_of_a_watched_key_aborts_the_transaction() {
     let server = Running::start();
-    let mut client = Client::of(server.address);
+    let mut client = Client::connect(server.address);
     until("the key is watched before it expires", || {
         client.send("UNWATCH\r\nSET k 1 PX 300\r\nWATCH k\r\nEXISTS k");
         let [.., exists] = [(); 4].map(|()| client.receive().line());
@@ -127,7 +127,7 @@ fn expiry_of_a_watched_key_aborts_the_transaction() {
 #[test]
 fn endless_script_is_killed_or_reaches_its_limit() {
     let server = Running::start();
-    let [mut client, mut other] = [server.address; 2].map(Client::of);
+    let [mut client, mut other] = [server.address; 2].map(Client::connect);
     let endless = "EVAL 'while true do pcall(function() while true do end end) end' 0";
     assert_eq!(client.ask("CONFIG SET script-time-limit 600000; CONFIG SET busy-reply-threshold 10"), "+OK");
     client.send(endless);
@@ -141,7 +141,7 @@ fn endless_script_is_killed_or_reaches_its_limit() {
 #[test]
 fn slow_pattern_reaches_the_time_limit() {
     let server = Running::start();
-    let mut client = Client::of(server.address);
+    let mut client = Client::connect(server.address);
     assert!(
         client.ask(&format!("CONFIG SET script-time-limit 50; {SLOW_PATTERN}")).contains("script-time-limit")
     );
@@ -162,7 +162,7 @@ fn slow_pattern_leaves_no_node_of_a_cluster_busy() {
 #[test]
 fn transaction_with_a_script_is_aborted_when_memory_is_full() {
     let server = Running::start();
-    let [mut client, mut other] = [server.address; 2].map(Client::of);
+    let [mut client, mut other] = [server.address; 2].map(Client::connect);
     let set = r#"EVAL 'return redis.call("set", KEYS[1], "new")' 1 page"#;
     client.ask("SET page 1; SETRANGE ballast 4000000 x");
 
@@ -181,7 +181,7 @@ fn transaction_with_a_script_is_aborted_when_memory_is_full() {
 #[test]
 fn clock_advances_after_a_slow_script() {
     let server = Running::start();
-    let mut client = Client::of(server.address);
+    let mut client = Client::connect(server.address);
     client.ask("CONFIG SET script-time-limit 200");
     client.send("SET k 1 PX 100\r\nEVAL 'while true do end' 0\r\nEXISTS k");
     let [.., exists] = [(); 3].map(|()| client.receive().line());
@@ -200,7 +200,7 @@ fn client_needs_the_password() {
         ("HELLO 3 AUTH default secret; GET k", "_"),
         ("AUTH secret; RESET; GET k", "-NOAUTH"),
     ] {
-        let response = Client::of(server.address).ask(commands);
+        let response = Client::connect(server.address).ask(commands);
         assert!(response.starts_with(reply), "{commands}: {response}");
     }
 }

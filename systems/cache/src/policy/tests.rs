@@ -62,10 +62,10 @@ struct TestCluster {
 impl TestCluster {
     /// Starts three nodes, and runs them for one second plus `phase` milliseconds.
     fn new(phase: u64) -> TestCluster {
-        TestCluster::of(3, phase)
+        TestCluster::with_nodes(3, phase)
     }
 
-    fn of(nodes: u16, phase: u64) -> TestCluster {
+    fn with_nodes(nodes: u16, phase: u64) -> TestCluster {
         TestCluster::from_map(Map::new(SHARDS), nodes, phase)
     }
 
@@ -320,7 +320,7 @@ fn node_that_receives_nothing_is_replaced() {
 /// While a node is down, other nodes hold its shards. After a restart, the node gets all of its shards back.
 #[test]
 fn shards_return_to_their_home_nodes() {
-    let mut cluster = TestCluster::of(5, 0);
+    let mut cluster = TestCluster::with_nodes(5, 0);
     cluster.processes.remove(&NodeId(1));
     cluster.run(5_000);
     assert_eq!(cluster.smallest(), 3, "another node has taken its place");
@@ -433,7 +433,7 @@ fn nodes_join_and_leave_while_clients_write() {
 
 #[test]
 fn last_member_takes_over_by_force() {
-    let mut cluster = TestCluster::of(4, 0);
+    let mut cluster = TestCluster::with_nodes(4, 0);
     // Shard 0 has the members 1, 2 and 3, so only n3 survives. The simulated Raft log keeps committing.
     cluster.processes.remove(&NodeId(2));
     cluster.run(300);

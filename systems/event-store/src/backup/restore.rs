@@ -69,7 +69,7 @@ impl Restore {
 
         // Copy the event files into a temporary directory. Verify the copies, not the originals, because the
         // node will read the copies.
-        let draft = DraftDirectory::of(&target).map_err(at(&target))?;
+        let draft = DraftDirectory::create(&target).map_err(at(&target))?;
         for number in 1..=store.files() as u64 {
             self.copy_file(number, draft.path())?;
             check_file(&store, draft.path(), number)

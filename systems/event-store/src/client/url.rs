@@ -148,8 +148,8 @@ fn uri(scheme: &str, host: &str) -> Result<Uri, UrlError> {
 
 fn load_tls(ca: &Path, certificate: Option<&Path>, key: Option<&Path>) -> Result<Tls, BadTls> {
     let mut settings = TlsPortSettings::default();
-    settings.authorities.extend(File::of("url tlsCaFile", Some(ca)));
-    settings.identity = Identity::of(("url userCertFile", certificate), ("url userKeyFile", key))?;
+    settings.authorities.extend(File::from_flag("url tlsCaFile", Some(ca)));
+    settings.identity = Identity::from_flags(("url userCertFile", certificate), ("url userKeyFile", key))?;
     Tls::load(settings)
 }
 

@@ -40,7 +40,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn of<T>(request: &Request<T>) -> Client {
+    pub(super) fn from_request<T>(request: &Request<T>) -> Client {
         let header = |name| request.metadata().get(name).and_then(|value| value.to_str().ok());
         let login = header("authorization").and_then(|value| Login::from_header(value.as_bytes()));
         Client {

@@ -126,7 +126,7 @@ impl PersistentSubscriptions for Groups {
     }
 
     async fn read(&self, request: Request<Streaming<ReadReq>>) -> GrpcResult<Self::ReadStream> {
-        let client = Client::of(&request);
+        let client = Client::from_request(&request);
         let mut requests = request.into_inner();
         let first = requests.message().await?.and_then(|first| first.content);
         let Some(read_req::Content::Options(options)) = first else { return Err(missing_part("options")) };

@@ -150,7 +150,7 @@ fn check_acl_format(stream: &[u8], event: &NewEvent) -> Result<(), AccessError> 
     let is_invalid = if stream == SETTINGS {
         DefaultAcls::parse(&event.data).is_none()
     } else {
-        described(stream).is_some() && Rules::of(&event.data).acl == StreamAcl::Invalid
+        described(stream).is_some() && Rules::from_metadata(&event.data).acl == StreamAcl::Invalid
     };
     if is_invalid { Err(AccessError::InvalidAcl) } else { Ok(()) }
 }

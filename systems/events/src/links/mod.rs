@@ -100,7 +100,7 @@ pub(crate) struct Resolver {
 
 impl Resolver {
     /// Creates the resolver for a read or a catch-up subscription on `source`.
-    pub(crate) fn of(view: &View, source: &Source, resolves: bool) -> Resolver {
+    pub(crate) fn for_source(view: &View, source: &Source, resolves: bool) -> Resolver {
         Resolver { resolves_deletions: false, ..Resolver::new(source, is_computed(view, source), resolves) }
     }
 
@@ -256,7 +256,7 @@ pub fn last_place(
     archive: &Archive<impl Files>,
     source: &Source,
 ) -> Result<Option<u64>, Damaged> {
-    Ok(match (source, Resolver::of(view, source, false).computed) {
+    Ok(match (source, Resolver::for_source(view, source, false).computed) {
         (_, Some((_, selection))) => archive.count(view, &selection, view.position())?.checked_sub(1),
         (Source::Stream(name), None) => view.state(name).last(),
         (Source::All, None) => Some(view.position()).filter(|last| *last > 0),

@@ -58,7 +58,7 @@ pub struct Watch {
 
 impl Watch {
     /// Creates a watch for all changes to `keys` from revision `start` on.
-    pub fn of(keys: Keys, start: Revision) -> Watch {
+    pub fn from_keys(keys: Keys, start: Revision) -> Watch {
         Watch { keys, start, puts: true, deletions: true, previous: false, progress: false }
     }
 }

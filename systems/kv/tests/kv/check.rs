@@ -101,7 +101,7 @@ fn empty_key_is_rejected_everywhere() {
     let none = || Keys::One(Bytes::new());
     let hidden = [
         success(vec![put_of("")]),
-        success(vec![Step::Range(Range::of(none()))]),
+        success(vec![Step::Range(Range::from_keys(none()))]),
         success(vec![Step::DeleteRange(DeleteRange { keys: none(), previous: false })]),
         success(vec![Step::Txn(Txn { failure: vec![put_of("")], ..Txn::default() })]),
         Command::Txn(Txn {
@@ -121,7 +121,7 @@ fn empty_key_is_rejected_everywhere() {
 
 #[test]
 fn nested_txns_share_the_limit_of_128_ops() {
-    let reads = |count| vec![Step::Range(Range::of(Keys::One(Bytes::from_static(b"a")))); count];
+    let reads = |count| vec![Step::Range(Range::from_keys(Keys::One(Bytes::from_static(b"a")))); count];
     assert_eq!(check::command(&success(reads(128)), check::MAX_OPS), Ok(()));
     assert_eq!(check::command(&success(reads(129)), check::MAX_OPS), Err(KvError::TooManyOps));
 

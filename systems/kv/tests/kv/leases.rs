@@ -45,7 +45,7 @@ fn apply(store: &mut Store, term: u64, command: Option<Command>) -> usize {
 }
 
 fn keys(store: &Store) -> Vec<kv::KeyValue> {
-    match store.query(&Query::Range(Range::of(Keys::From("\0".into())))).result {
+    match store.query(&Query::Range(Range::from_keys(Keys::From("\0".into())))).result {
         Ok(Answer::Range(found)) => found.kvs,
         other => panic!("{other:?}"),
     }

@@ -252,7 +252,7 @@ fn entry(index: u64, command: &Command) -> (Entry, Bytes) {
 }
 
 fn everything(revision: i64) -> Range {
-    Range { revision: Revision(revision), ..Range::of(Keys::From(Bytes::from_static(b"\0"))) }
+    Range { revision: Revision(revision), ..Range::from_keys(Keys::From(Bytes::from_static(b"\0"))) }
 }
 
 proptest! {

@@ -31,7 +31,7 @@ fn compact(store: &mut Store, revision: i64) -> Result<Answer, KvError> {
 }
 
 fn all() -> Range {
-    Range::of(Keys::From(Bytes::from_static(b"\0")))
+    Range::from_keys(Keys::From(Bytes::from_static(b"\0")))
 }
 
 fn read(store: &Store, range: Range) -> Result<Kvs, KvError> {
@@ -46,7 +46,7 @@ fn get(store: &Store, key: &'static str) -> Option<KeyValue> {
 }
 
 fn get_at(store: &Store, key: &'static str, revision: i64) -> Result<Option<KeyValue>, KvError> {
-    let range = Range { revision: Revision(revision), ..Range::of(Keys::One(key.into())) };
+    let range = Range { revision: Revision(revision), ..Range::from_keys(Keys::One(key.into())) };
     read(store, range).map(|mut kvs| kvs.kvs.pop())
 }
 
@@ -127,7 +127,7 @@ fn range_is_one_key_an_interval_or_open_ended() {
         put(&mut store, key, "");
     }
     let found = |key: &'static str, end: &'static str| {
-        let kvs = read(&store, Range::of(Keys::new(key.into(), end.into()))).unwrap();
+        let kvs = read(&store, Range::from_keys(Keys::new(key.into(), end.into()))).unwrap();
         names(&kvs).join(" ")
     };
     assert_eq!(found("a", ""), "a");
@@ -258,7 +258,7 @@ fn compare_and_set_takes_the_right_branch() {
     let cas = |from: &'static str, to: &'static str| Txn {
         conditions: vec![condition("a", Comparison::Equal, Operand::Value(from.into()))],
         success: vec![Step::Put(put_of("a", to))],
-        failure: vec![Step::Range(Range::of(Keys::One("a".into())))],
+        failure: vec![Step::Range(Range::from_keys(Keys::One("a".into())))],
     };
     assert!(run(&mut store, cas("1", "2")).unwrap().succeeded);
     let lost = run(&mut store, cas("1", "3")).unwrap();
@@ -301,7 +301,7 @@ fn steps_see_earlier_steps_but_conditions_do_not() {
     let mut store = Store::new();
     let nested = Txn {
         conditions: vec![condition("a", Comparison::Equal, Operand::Version(0))],
-        success: vec![Step::Range(Range::of(Keys::One("a".into())))],
+        success: vec![Step::Range(Range::from_keys(Keys::One("a".into())))],
         failure: vec![],
     };
     let outer = Txn { success: vec![Step::Put(put_of("a", "1")), Step::Txn(nested)], ..Txn::default() };

@@ -23,7 +23,7 @@ fn write(store: &mut Store, key: &'static str, times: usize, size: usize) {
 }
 
 fn watch(watchers: &mut Watchers, store: &Store, key: &'static str, start: i64) -> WatchId {
-    watchers.create(store, STREAM, None, Watch::of(Keys::One(key.into()), Revision(start))).unwrap()
+    watchers.create(store, STREAM, None, Watch::from_keys(Keys::One(key.into()), Revision(start))).unwrap()
 }
 
 fn drain(watchers: &mut Watchers, store: &Store) -> Vec<Notice> {
@@ -37,7 +37,7 @@ fn events(notices: Vec<Notice>) -> Vec<Event> {
 }
 
 fn read(store: &Store, keys: &Keys) -> Vec<KeyValue> {
-    let Ok(Answer::Range(found)) = store.query(&Query::Range(Range::of(keys.clone()))).result else {
+    let Ok(Answer::Range(found)) = store.query(&Query::Range(Range::from_keys(keys.clone()))).result else {
         panic!()
     };
     found.kvs
@@ -53,9 +53,9 @@ proptest! {
     ) {
         let (mut store, mut watchers) = (Store::new(), Watchers::default());
         for other in others {
-            let _ = watchers.create(&store, StreamId(2), None, Watch::of(other, Revision(0)));
+            let _ = watchers.create(&store, StreamId(2), None, Watch::from_keys(other, Revision(0)));
         }
-        let wanted = Watch { previous: true, ..Watch::of(keys.clone(), Revision(0)) };
+        let wanted = Watch { previous: true, ..Watch::from_keys(keys.clone(), Revision(0)) };
         prop_assume!(watchers.create(&store, STREAM, None, wanted).is_ok());
         let (mut known, mut last) = (Vec::<KeyValue>::new(), Revision(0));
         for (command, takes) in steps {
@@ -78,7 +78,7 @@ proptest! {
 fn only_changes_of_its_keys_wake_a_stream() {
     let (mut store, mut watchers) = (Store::new(), Watchers::default());
     for (stream, prefix) in (1..).zip(["a/", "ab", "b"]) {
-        let watch = Watch::of(Keys::with_prefix(prefix.into()), Revision(0));
+        let watch = Watch::from_keys(Keys::with_prefix(prefix.into()), Revision(0));
         watchers.create(&store, StreamId(stream), None, watch).unwrap();
     }
     write(&mut store, "abc", 2, 1);
@@ -91,7 +91,7 @@ fn page_is_bounded_and_splits_no_revision() {
     let (mut store, mut watchers) = (Store::new(), Watchers::default());
     let both = Txn { success: ["a", "b"].map(|key| Step::Put(put(key, 100_000))).into(), ..Txn::default() };
     (0..20).for_each(|_| _ = store.execute(&Command::Txn(both.clone())));
-    watchers.create(&store, STREAM, None, Watch::of(Keys::From("a".into()), Revision(1))).unwrap();
+    watchers.create(&store, STREAM, None, Watch::from_keys(Keys::From("a".into()), Revision(1))).unwrap();
     let first = watchers.take(&store, STREAM);
     assert!(
         matches!(&first[..], [Notice::Events(_, events, Revision(3))] if events.len() == 4),
@@ -167,7 +167,7 @@ fn ids_are_unique_and_ranges_not_empty() {
             &store,
             STREAM,
             id.map(WatchId),
-            Watch::of(Keys::new(Bytes::from("b"), end.into()), Revision(0)),
+            Watch::from_keys(Keys::new(Bytes::from("b"), end.into()), Revision(0)),
         )
     };
     assert_eq!([Some(1), None, None].map(|id| create(id, "")), [1, 0, 2].map(|id| Ok(WatchId(id))));

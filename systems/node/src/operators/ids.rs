@@ -16,7 +16,7 @@ pub struct Ids {
 
 impl Ids {
     /// Creates the ID mapping for the cluster with this name.
-    pub fn of(cluster: impl Into<String>) -> Ids {
+    pub fn for_cluster(cluster: impl Into<String>) -> Ids {
         Ids { cluster: cluster.into() }
     }
 
@@ -58,8 +58,8 @@ mod tests {
 
     #[test]
     fn ids_differ_between_members_and_between_clusters() {
-        let one = Ids::of("one");
-        let other = Ids::of("other");
+        let one = Ids::for_cluster("one");
+        let other = Ids::for_cluster("other");
         let ids = [
             one.cluster(),
             one.member(NodeId(1)),
@@ -70,7 +70,7 @@ mod tests {
         let distinct: std::collections::BTreeSet<u64> = ids.into_iter().collect();
         assert_eq!(distinct.len(), ids.len());
         assert!(!distinct.contains(&0), "0 means no member");
-        assert_eq!(one.node(ids[2], &Membership::of([1, 2, 3].map(NodeId))), Some(NodeId(2)));
-        assert_eq!(one.node(ids[4], &Membership::of([1, 2, 3].map(NodeId))), None);
+        assert_eq!(one.node(ids[2], &Membership::from_voters([1, 2, 3].map(NodeId))), Some(NodeId(2)));
+        assert_eq!(one.node(ids[4], &Membership::from_voters([1, 2, 3].map(NodeId))), None);
     }
 }

@@ -399,7 +399,7 @@ mod tests {
     #[test]
     fn link_from_another_cluster_is_rejected_with_both_names() {
         let gate = gate();
-        let members = Membership::of([1, 2, 3].map(NodeId));
+        let members = Membership::from_voters([1, 2, 3].map(NodeId));
         assert_eq!(gate.admit(&frames("ours", 2), &members).unwrap(), NodeId(2));
         let other = gate.admit(&frames("theirs", 2), &members).unwrap_err();
         assert!(other.message().contains("ours") && other.message().contains("theirs"), "{other}");
@@ -411,7 +411,9 @@ mod tests {
 
     #[test]
     fn removed_node_is_rejected_and_unknown_node_accepted() {
-        let two = Membership::of([1, 2, 3].map(NodeId)).change(&[raft::Change::Remove(NodeId(3))]).unwrap();
+        let two = Membership::from_voters([1, 2, 3].map(NodeId))
+            .change(&[raft::Change::Remove(NodeId(3))])
+            .unwrap();
         let left = gate().admit(&frames("ours", 3), &two).unwrap_err();
         assert!(left.code() == REMOVED && left.message().contains("n3"), "{left}");
         assert_eq!(gate().admit(&frames("ours", 4), &two).unwrap(), NodeId(4));

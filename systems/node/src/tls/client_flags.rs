@@ -23,8 +23,8 @@ impl ClientFlags {
 
     fn load(matches: &ArgMatches) -> Result<Option<Tls>, BadTls> {
         let path = |flag| matches.get_one::<PathBuf>(flag).map(PathBuf::as_path);
-        let Some(authority) = File::of("cacert", path("cacert")) else { return Ok(None) };
-        let identity = Identity::of(("cert", path("cert")), ("cert-key", path("cert-key")))?;
+        let Some(authority) = File::from_flag("cacert", path("cacert")) else { return Ok(None) };
+        let identity = Identity::from_flags(("cert", path("cert")), ("cert-key", path("cert-key")))?;
         Tls::load(TlsPortSettings { identity, authorities: vec![authority], ..TlsPortSettings::default() })
             .map(Some)
     }

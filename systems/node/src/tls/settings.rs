@@ -76,7 +76,7 @@ pub struct File {
 
 impl File {
     /// Wraps a flag's path, or returns `None` if the flag was not given. `flag` omits the leading `--`.
-    pub fn of(flag: &'static str, path: Option<&Path>) -> Option<File> {
+    pub fn from_flag(flag: &'static str, path: Option<&Path>) -> Option<File> {
         path.map(|path| File { flag, path: path.to_owned() })
     }
 
@@ -109,11 +109,11 @@ impl Identity {
     ///
     /// # Errors
     /// Only one of them was given.
-    pub fn of(
+    pub fn from_flags(
         (certificate_flag, certificate): (&'static str, Option<&Path>),
         (key_flag, key): (&'static str, Option<&Path>),
     ) -> Result<Option<Identity>, BadTls> {
-        match (File::of(certificate_flag, certificate), File::of(key_flag, key)) {
+        match (File::from_flag(certificate_flag, certificate), File::from_flag(key_flag, key)) {
             (Some(certificate), Some(key)) => Ok(Some(Identity { certificate, key })),
             (Some(_), None) => Err(BadTls(format!("--{certificate_flag} needs --{key_flag}"))),
             (None, Some(_)) => Err(BadTls(format!("--{key_flag} needs --{certificate_flag}"))),

@@ -60,7 +60,7 @@ impl Cluster {
         self.boots += 1;
         let identity = Identity { cluster: name.into(), name: id.to_string(), node: id, members: Vec::new() };
         let boot = SessionId(self.boots << 32);
-        let mut replica = replica::Config::new(identity, Membership::of(MEMBERS), boot);
+        let mut replica = replica::Config::new(identity, Membership::from_voters(MEMBERS), boot);
         replica.log.segment_size = 1 << 20;
         let url = |peer: &NodeId| format!("http://{}", self.addresses[peer]);
         let peers = self.addresses.keys().map(|peer| (*peer, url(peer))).collect();

@@ -35,7 +35,7 @@ fn peer_port_is_open_if_it_accepts_the_certificates_of_clients() {
         let path = directory.path().join(name);
         std::fs::write(&path, certificates.concat()).unwrap();
         let mut settings = TlsPortSettings::default();
-        settings.authorities.extend(File::of("ca", Some(&path)));
+        settings.authorities.extend(File::from_flag("ca", Some(&path)));
         settings
     };
     let check = |peers: &TlsPortSettings, clients: &TlsPortSettings, password: Password| {

@@ -88,7 +88,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    async fn of(versions: [Version; 3]) -> Cluster {
+    async fn with_versions(versions: [Version; 3]) -> Cluster {
         let ports = MEMBERS.into_iter().map(|id| (id, Port::reserve().unwrap())).collect();
         let mut cluster = Cluster { directory: tempfile::tempdir().unwrap(), ports, nodes: BTreeMap::new() };
         for (id, version) in MEMBERS.into_iter().zip(versions) {
@@ -103,7 +103,8 @@ impl Cluster {
         }
         let identity =
             Identity { cluster: "test".into(), name: id.to_string(), node: id, members: Vec::new() };
-        let mut replica = replica::Config::new(identity, Membership::of(MEMBERS), SessionId(rand::random()));
+        let mut replica =
+            replica::Config::new(identity, Membership::from_voters(MEMBERS), SessionId(rand::random()));
         replica.log.segment_size = 1 << 20;
         if version == Version::Careless {
             // A very long election timeout keeps this node a follower.
@@ -143,7 +144,7 @@ fn rejection(member: NodeId) -> RequestError {
 #[tokio::test]
 async fn new_command_is_rejected_until_all_members_support_it() {
     let [first, second, third] = MEMBERS;
-    let mut cluster = Cluster::of([Version::Later, Version::Later, Version::Earlier]).await;
+    let mut cluster = Cluster::with_versions([Version::Later, Version::Later, Version::Earlier]).await;
     cluster.set(first, SET_TO_ONE).await;
     for node in cluster.nodes.values() {
         // Retry until the rejection names the outdated member. At first, it may name an upgraded member that
@@ -173,7 +174,7 @@ async fn new_command_is_rejected_until_all_members_support_it() {
 #[tokio::test]
 async fn leader_rejects_forwarded_command_that_a_member_cannot_execute() {
     let [careless, _, earlier] = MEMBERS;
-    let cluster = Cluster::of([Version::Careless, Version::Later, Version::Earlier]).await;
+    let cluster = Cluster::with_versions([Version::Careless, Version::Later, Version::Earlier]).await;
     cluster.set(careless, SET_TO_ONE).await;
 
     let is_rejected = async || match cluster.nodes[&careless].write(SET_TO_TWO, None).await {
@@ -190,7 +191,7 @@ async fn leader_rejects_forwarded_command_that_a_member_cannot_execute() {
 #[tokio::test]
 async fn node_halts_at_a_later_command_and_resumes_when_upgraded() {
     let [first, _, third] = MEMBERS;
-    let mut cluster = Cluster::of([Version::Later; 3]).await;
+    let mut cluster = Cluster::with_versions([Version::Later; 3]).await;
     cluster.set(first, SET_TO_TWO).await;
 
     cluster.restart(third, Version::Earlier).await;

@@ -99,7 +99,7 @@ impl<S: Service<Request, Response = Response, Error = Infallible>> Gate<S> {
         if rule == Rule::Membership {
             api.catch_up().await?;
         }
-        let address = Unsent::of(request.extensions()).client.address;
+        let address = Unsent::from_request(request.extensions()).client.address;
         let caller = identify(api, rule, credentials, address).await?;
         api.authorize(&caller, |access| rule.check(access, &caller)).await?;
 

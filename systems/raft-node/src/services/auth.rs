@@ -119,7 +119,7 @@ impl Auth for Api {
         &self,
         request: Request<AuthenticateRequest>,
     ) -> Result<Response<AuthenticateResponse>, Status> {
-        let address = Unsent::of(request.extensions()).client.address;
+        let address = Unsent::from_request(request.extensions()).client.address;
         let AuthenticateRequest { name, password } = request.into_inner();
 
         // Report `NotEnabled` even if catching up failed for lack of a quorum. A client that has a password

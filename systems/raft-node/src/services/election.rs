@@ -43,7 +43,7 @@ fn candidates(name: &[u8]) -> Keys {
 
 /// Builds a query for the first candidate when sorted by creation revision in `order`.
 fn first(name: &[u8], order: Order) -> Range {
-    Range { sort: Some(Sort { by: SortBy::Create, order }), limit: 1, ..Range::of(candidates(name)) }
+    Range { sort: Some(Sort { by: SortBy::Create, order }), limit: 1, ..Range::from_keys(candidates(name)) }
 }
 
 /// Builds a transaction that executes `step` only if the key matches `operand`.
@@ -176,7 +176,7 @@ impl Services {
         let sign = if lease < 0 { "-" } else { "" };
         let key = Bytes::from([&name[..], format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat());
         let candidate = LeaderKey { name, key: key.clone(), rev: 0, lease };
-        let success = vec![put(&candidate, value), Step::Range(Range::of(Keys::One(key)))];
+        let success = vec![put(&candidate, value), Step::Range(Range::from_keys(Keys::One(key)))];
         let mut txn = Txn { success, ..Txn::default() };
         if rejection.is_some() {
             let keys = candidates(&candidate.name);
@@ -201,7 +201,7 @@ impl Services {
             // looked up.
             if self
                 .api
-                .one(caller, Range::of(own.clone()))
+                .one(caller, Range::from_keys(own.clone()))
                 .await?
                 .1
                 .is_none_or(|known| known.create != created)
@@ -211,7 +211,8 @@ impl Services {
             let Some(before) = before else { return Ok(header) };
             let watches = self.watch_stream();
             for keys in [Keys::One(before.key), own.clone()] {
-                let deletion = Watch { puts: false, ..Watch::of(keys, Revision(header.revision).next()) };
+                let deletion =
+                    Watch { puts: false, ..Watch::from_keys(keys, Revision(header.revision).next()) };
                 let _ = watches.create(None, deletion).await?;
             }
             watches.next().await?;
@@ -231,7 +232,7 @@ impl Services {
             let keys =
                 leader.as_ref().map_or_else(|| candidates(name), |leader| Keys::One(leader.key.clone()));
             let watches = self.watch_stream();
-            let _ = watches.create(None, Watch::of(keys, revision.next())).await?;
+            let _ = watches.create(None, Watch::from_keys(keys, revision.next())).await?;
             if let Some(Notice::Events(_, events, _)) = watches.next().await?.first()
                 && let Ok((_, leader)) = read(events[0].kv.modified).await
             {

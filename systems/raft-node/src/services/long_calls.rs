@@ -29,6 +29,6 @@ impl Default for LongCalls {
 
 /// Takes a permit for a long-running call. Fails if the request's connection already has too many of them.
 pub(super) fn admit(request: &Extensions) -> Result<OwnedSemaphorePermit, Status> {
-    let permits = Arc::clone(&Unsent::of(request).long_calls.0);
+    let permits = Arc::clone(&Unsent::from_request(request).long_calls.0);
     permits.try_acquire_owned().map_err(|_| rejection::failed(Failed::Busy))
 }

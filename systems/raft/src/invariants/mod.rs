@@ -93,7 +93,7 @@ struct State {
 }
 
 impl State {
-    fn of(node: &Raft) -> State {
+    fn from_node(node: &Raft) -> State {
         State { hard: node.hard(), role: node.role(), commit: node.commit() }
     }
 
@@ -190,7 +190,7 @@ impl Invariants {
     fn on_step(&mut self, node: &Raft) -> Result<(), Violation> {
         let id = node.id();
         let Some(view) = self.nodes.get_mut(&id) else { return self.on_start(node) };
-        let (before, now) = (view.state, State::of(node));
+        let (before, now) = (view.state, State::from_node(node));
         let touched = node.log().touched_since(view.writes.0);
         if before == now && touched.is_none() {
             return Ok(());
@@ -217,7 +217,7 @@ impl Invariants {
         let had = |id| has(&old.log, id);
         let mut view = View::blank(old.promises);
         let before = view.state;
-        view.state = State::of(node);
+        view.state = State::from_node(node);
         self.nodes.insert(id, view);
         self.read_log(node, Index(1), before)?;
         let lost = |committed: &&Committed| had(committed.id) && !self.nodes[&id].has(committed.id);

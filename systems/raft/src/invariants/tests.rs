@@ -15,7 +15,7 @@ const N2: NodeId = NodeId(2);
 const N3: NodeId = NodeId(3);
 
 fn members() -> Membership {
-    Membership::of([N1, N2, N3])
+    Membership::from_voters([N1, N2, N3])
 }
 
 fn invariants() -> Invariants {

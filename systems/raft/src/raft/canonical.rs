@@ -50,7 +50,7 @@ mod tests {
         config.election_min = Duration::ZERO;
         Raft::restart(
             config,
-            Restored::blank(Membership::of([NodeId(1)])),
+            Restored::blank(Membership::from_voters([NodeId(1)])),
             Now::default(),
             &mut Output::default(),
         )

@@ -101,7 +101,7 @@ impl Cluster {
     pub fn new(count: u16, adjust: impl Fn(&mut Config) + 'static) -> Cluster {
         let ids = (1..=count).map(NodeId);
         let mut cluster = Cluster {
-            nodes: ids.clone().map(|id| (id, Node::blank(Membership::of(ids.clone())))).collect(),
+            nodes: ids.clone().map(|id| (id, Node::blank(Membership::from_voters(ids.clone())))).collect(),
             mail: VecDeque::new(),
             heard: BTreeMap::new(),
             cut: BTreeSet::new(),

@@ -194,7 +194,7 @@ impl FromStr for Command {
     fn from_str(line: &str) -> Result<Command, Malformed> {
         let mut words = Words(line.split_whitespace());
         let command = match words.word("the command")? {
-            "cluster" => Command::Cluster(Shape::of(&mut words)?),
+            "cluster" => Command::Cluster(Shape::parse(&mut words)?),
             "timeout" => {
                 let node = words.node()?;
                 match (words.0.next(), words.0.next()) {
@@ -248,7 +248,7 @@ impl FromStr for Command {
 }
 
 impl Shape {
-    fn of(words: &mut Words<'_>) -> Result<Shape, Malformed> {
+    fn parse(words: &mut Words<'_>) -> Result<Shape, Malformed> {
         let mut shape = Shape {
             nodes: 3,
             append: None,

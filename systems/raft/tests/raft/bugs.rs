@@ -98,7 +98,7 @@ fn random_numbers(seed: u64) -> impl FnMut() -> u64 {
 
 fn run(seed: u64, bugs: Bugs) -> Option<String> {
     let mut next = random_numbers(seed);
-    let (shape, weights) = (next(), Weights::of(next()));
+    let (shape, weights) = (next(), Weights::from_seed(next()));
     let events = AssertUnwindSafe(move || {
         let mut cluster = Cluster::new(if shape & 6 == 0 { 5 } else { 3 }, move |config| {
             config.bugs = bugs;

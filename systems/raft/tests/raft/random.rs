@@ -20,7 +20,7 @@ fn numbers(max: usize) -> impl Strategy<Value = Vec<u64>> {
 }
 
 fn run(nodes: u16, append_bytes: usize, weights: u64, numbers: &[u64]) -> Cluster {
-    let weights = Weights::of(weights);
+    let weights = Weights::from_seed(weights);
     let mut cluster = Cluster::new(nodes, move |config| {
         config.append_bytes = append_bytes;
         config.tail = raft::Tail { usual: 2, max: 6 };
@@ -79,7 +79,7 @@ fn bug_violates_an_invariant() {
 /// An append that conflicts with a committed entry is reported, and leaves the log unchanged.
 #[test]
 fn overwriting_committed_entry_fences_node() {
-    let restored = Restored::blank(Membership::of([1, 2, 3].map(NodeId)));
+    let restored = Restored::blank(Membership::from_voters([1, 2, 3].map(NodeId)));
     let mut out = Output::default();
     let config = raft::Config::new(NodeId(2));
     let now = raft::Now::default();
@@ -120,7 +120,7 @@ fn invalid_messages_change_nothing() {
     use raft::{Entry, EntryId, Envelope, Index, Message, Payload, Suffix, Term, Wall};
     let mut out = Output::default();
     let now = raft::Now::default();
-    let restored = Restored::blank(Membership::of([1, 2, 3].map(NodeId)));
+    let restored = Restored::blank(Membership::from_voters([1, 2, 3].map(NodeId)));
     let mut node = Raft::restart(raft::Config::new(NodeId(2)), restored, now, &mut out);
     let hears = |node: &mut Raft, term: u64, message| {
         let mut out = Output::default();

@@ -21,7 +21,7 @@ fn writes_and_reads_work_on_every_node() {
 #[test]
 fn only_voter_becomes_leader_immediately() {
     let wait = |voters: &[NodeId], leads_alone, lease| {
-        let membership = Membership::of(voters.iter().copied());
+        let membership = Membership::from_voters(voters.iter().copied());
         let config = Config { membership, leads_alone, lease, ..config(u64::MAX) };
         let (mut replica, mut effects) = open(config, MemoryDisk::new());
         let first = effects.arm.remove(&ELECTION).unwrap();

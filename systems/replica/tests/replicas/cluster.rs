@@ -41,7 +41,7 @@ pub(crate) fn identity(id: NodeId) -> Identity {
 /// Returns a config that takes a snapshot every `snapshot_every` entries. Segments and pieces are small, so
 /// that even short runs have several.
 pub(crate) fn config(snapshot_every: u64) -> Config {
-    let mut config = Config::new(identity(N1), Membership::of(NODES), SessionId(1 << 32));
+    let mut config = Config::new(identity(N1), Membership::from_voters(NODES), SessionId(1 << 32));
     config.log.segment_size = 600;
     config.snapshots =
         Rule { entries: snapshot_every, bytes: u64::MAX, small: u64::MAX, large: u64::MAX, piece: 40 };

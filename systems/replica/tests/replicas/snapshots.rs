@@ -197,16 +197,17 @@ fn new_cluster_has_the_whole_state_of_a_survivor() {
     let session = cluster.replica(N1).sessions().len();
     cluster.crash(N1);
     let disk = cluster.disks[&N1].clone();
-    let left = Salvaged::from_disk(identity(N1), Membership::of(NODES), Journal::default(), disk).unwrap();
+    let left =
+        Salvaged::from_disk(identity(N1), Membership::from_voters(NODES), Journal::default(), disk).unwrap();
     assert_eq!(left.machine.lines[..known.len()], known);
     assert_eq!(left.machine.lines[known.len()..], ["alone"]);
 
     let fourth = NodeId(4);
     let new = Identity { cluster: identity(N1).recovered(7), ..identity(fourth) };
     let disk = MemoryDisk::new();
-    left.plant(&new, Membership::of([fourth]), disk.clone()).unwrap();
+    left.plant(&new, Membership::from_voters([fourth]), disk.clone()).unwrap();
     disk.cut_power(|| false);
-    let twice = left.plant(&new, Membership::of([fourth]), disk.clone()).unwrap_err();
+    let twice = left.plant(&new, Membership::from_voters([fourth]), disk.clone()).unwrap_err();
     assert!(matches!(twice, PlantError::NotBlank(_)), "{twice}");
 
     let config = Config { identity: new, membership: Membership::default(), ..config(u64::MAX) };

@@ -8,7 +8,7 @@ use raft::{Checkpoint, EntryId, HardState, Index, Membership, NodeId, Persist, P
 use wal::{Completion, Group, MemoryDisk, OpenError, Operation, Reason, Source, Wal};
 
 fn checkpoint(index: u64, term: u64) -> Checkpoint {
-    let membership = Membership::of([1, 2].map(NodeId)).into();
+    let membership = Membership::from_voters([1, 2].map(NodeId)).into();
     Checkpoint { id: EntryId::new(index, term), stamp: Wall(index), membership, since: Index(0) }
 }
 

@@ -221,7 +221,7 @@ pub(super) struct Evidence<'s, 'a, O: Operation> {
 }
 
 impl<'s, 'a, O: Operation> Evidence<'s, 'a, O> {
-    pub(super) fn of(chain: &'s Chain, spans: &'s [Span<'a, O>]) -> Evidence<'s, 'a, O> {
+    pub(super) fn from_chain(chain: &'s Chain, spans: &'s [Span<'a, O>]) -> Evidence<'s, 'a, O> {
         Evidence { chain, spans, ops: Vec::new(), answered: Vec::new() }
     }
 

@@ -36,7 +36,7 @@ fn decide(_: &Register, spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -
     meter.check(0)?;
     Ok(match swaps.chain.order_all(mutant) {
         Ok(order) => Ruling::Order(order),
-        Err(conflict) => Evidence::of(&swaps.chain, spans).conflict(&conflict).ruling(),
+        Err(conflict) => Evidence::from_chain(&swaps.chain, spans).conflict(&conflict).ruling(),
     })
 }
 
@@ -114,7 +114,7 @@ impl<'s, 'a> Swaps<'s, 'a> {
         while let Some(value) = found.pop() {
             let Cluster { writer, before, shown_by, .. } = self.chain.clusters[value as usize];
             if writer == NONE && value != NOTHING {
-                return Some(Evidence::of(&self.chain, self.spans).cluster(value).ruling());
+                return Some(Evidence::from_chain(&self.chain, self.spans).cluster(value).ruling());
             }
             if before == NONE {
                 continue;
@@ -126,7 +126,9 @@ impl<'s, 'a> Swaps<'s, 'a> {
             }
             let other = std::mem::replace(&mut taken.after, value);
             if other != NONE && !mutant.is(Mutant::TakesValueTwice) {
-                return Some(Evidence::of(&self.chain, self.spans).cluster(value).cluster(other).ruling());
+                return Some(
+                    Evidence::from_chain(&self.chain, self.spans).cluster(value).cluster(other).ruling(),
+                );
             }
         }
         None

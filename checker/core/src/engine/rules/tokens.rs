@@ -42,11 +42,11 @@ pub(crate) const RULE: Rule<Kv> =
 
 fn decide(_: &Kv, spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -> Result<Ruling, Stop> {
     let _reserved = Reserved::new(meter, spans.len(), Chain::BYTES + Tokens::BYTES)?;
-    let Some(tokens) = Tokens::of(spans) else { return Ok(Ruling::Declined) };
+    let Some(tokens) = Tokens::from_spans(spans) else { return Ok(Ruling::Declined) };
     let ruling = decide_unambiguous(spans, &tokens, meter, mutant)?;
     let (Ruling::Contradiction(_), Some(repeats)) = (&ruling, tokens.repeat_from) else { return Ok(ruling) };
     let before = until(spans, repeats);
-    let Some(tokens) = Tokens::of(&before) else { return Ok(Ruling::Declined) };
+    let Some(tokens) = Tokens::from_spans(&before) else { return Ok(Ruling::Declined) };
     match decide_unambiguous(&before, &tokens, meter, mutant)? {
         Ruling::Order(_) => Ok(Ruling::Declined),
         ruling => Ok(ruling),
@@ -80,7 +80,7 @@ fn decide_unambiguous(
     let chain = &reading.chain;
     Ok(match chain.order_all(mutant) {
         Ok(order) => Ruling::Order(order),
-        Err(conflict) => Evidence::of(chain, spans).conflict(&conflict).ruling(),
+        Err(conflict) => Evidence::from_chain(chain, spans).conflict(&conflict).ruling(),
     })
 }
 
@@ -102,7 +102,7 @@ impl<'s> Tokens<'s> {
     const BYTES: usize = 2 * (16 + size_of::<SmallVec<u32, 2>>());
 
     /// Collects the tokens. Returns `None` if a token is empty or is a proper prefix of another.
-    fn of(spans: &'s [Span<'_, Op>]) -> Option<Tokens<'s>> {
+    fn from_spans(spans: &'s [Span<'_, Op>]) -> Option<Tokens<'s>> {
         let clusters = FxHashMap::with_capacity_and_hasher(spans.len(), FxBuildHasher);
         let mut tokens = Tokens { clusters, lengths: Vec::new(), repeat_from: None };
         let asked = spans.iter().filter_map(|span| Some((span, written(span)?)));
@@ -287,21 +287,21 @@ impl<'s, 'a> Reading<'s, 'a> {
     /// Builds the contradiction for a result that can't be parsed into tokens. The get alone is enough
     /// evidence.
     fn unreadable(&self, get: u32) -> Ruling {
-        Evidence::of(&self.chain, self.spans).op(get).ruling()
+        Evidence::from_chain(&self.chain, self.spans).op(get).ruling()
     }
 
     /// Builds the contradiction for a result that contains an already used token, or a put that is not at the
     /// start.
     fn duplicate(&self, get: u32, piece: u32) -> Ruling {
         let pieces = self.pieces(get);
-        let evidence = Evidence::of(&self.chain, self.spans).op(get).cluster(piece);
+        let evidence = Evidence::from_chain(&self.chain, self.spans).op(get).cluster(piece);
         pieces.into_iter().fold(evidence, Evidence::made).ruling()
     }
 
     /// Builds the contradiction for two gets whose results start from the same put (or the initial empty
     /// string), although neither is a prefix of the other.
     fn disagree(&self, get: u32, text: &[u8], known: &Longest<'_>) -> Ruling {
-        let mut evidence = Evidence::of(&self.chain, self.spans).op(get);
+        let mut evidence = Evidence::from_chain(&self.chain, self.spans).op(get);
         let conflict = known.text.iter().zip(text).take_while(|(one, two)| one == two).count();
         // Include the first token of the known result that differs from this result.
         if let Some(&(_, piece)) = known.ends.iter().find(|&&(end, _)| end > conflict) {

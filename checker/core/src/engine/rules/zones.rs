@@ -71,7 +71,7 @@ impl Clusters {
             if number % (1 << 16) == 0 {
                 meter.check(0)?;
             }
-            let Some(lines) = Lines::of(span, mutant) else { return Ok(None) };
+            let Some(lines) = Lines::from_span(span, mutant) else { return Ok(None) };
             let value = match (&span.attempt.op, span.ret()) {
                 (Op::Cas { .. }, _) => return Ok(None),
                 (Op::Read, Some(Ret::Value(None))) => NOTHING,
@@ -172,7 +172,7 @@ struct Lines {
 }
 
 impl Lines {
-    fn of(span: &Span<'_, Op>, mutant: Mutant) -> Option<Lines> {
+    fn from_span(span: &Span<'_, Op>, mutant: Mutant) -> Option<Lines> {
         let from = line(span.from())?;
         let to = match span.to() {
             Some(to) => line(to)?,
@@ -218,7 +218,8 @@ impl<'s, 'a> EndSweep<'s, 'a> {
     fn earliest(mut self, meter: &Meter) -> Result<Clash, Stop> {
         let _reserved = Reserved::new(meter, self.spans.len(), EndSweep::BYTES)?;
         let spans = (0..).zip(self.spans).zip(&self.clusters.of).filter(|&(_, &value)| value != NONE);
-        let ends = spans.filter_map(|((number, span), _)| Some((Lines::of(span, self.mutant)?.to, number)));
+        let ends =
+            spans.filter_map(|((number, span), _)| Some((Lines::from_span(span, self.mutant)?.to, number)));
         let mut ends: Vec<(u32, u32)> = ends.filter(|&(end, _)| end != NEVER).collect();
         ends.sort_unstable();
         // The initial value precedes all ops.

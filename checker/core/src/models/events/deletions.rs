@@ -30,7 +30,7 @@ pub(super) struct Deletions<'a> {
 }
 
 impl<'a> Deletions<'a> {
-    pub(super) fn of(
+    pub(super) fn new(
         spans: &[Span<'a, Op>],
         facts: &Facts<'a>,
         positions: &[(u64, Known<u64>)],
@@ -56,7 +56,7 @@ impl<'a> Deletions<'a> {
             let is_rejected =
                 span.attempt.failed() || matches!(span.ret(), Some(Ret::Refused { .. } | Ret::Gone));
             if !is_rejected && facts.position.get(event).is_none_or(|known| Some(known.value) > last) {
-                later.entry(Name::of(key).stream).or_insert(span.from());
+                later.entry(Name::from_key(key).stream).or_insert(span.from());
             }
         }
         Ok(Deletions { whole: Some((by, last)), streams: states(spans, facts, events, by)?, later })
@@ -76,7 +76,7 @@ impl<'a> Deletions<'a> {
     ) -> Result<Option<Head>, Clash> {
         let span = &spans[op];
         let (Some(key), Some(ret)) = (&span.attempt.key, span.ret()) else { return Ok(None) };
-        let name = Name::of(key);
+        let name = Name::from_key(key);
         if !facts.changed.contains(name.stream) || matches!(ret, Ret::Appended { .. }) {
             return Ok(None);
         }

@@ -73,7 +73,7 @@ pub(super) fn index(span: &Span<'_, Op>) -> u64 {
 }
 
 impl<'a> Name<'a> {
-    pub(super) fn of(key: &'a Key) -> Name<'a> {
+    pub(super) fn from_key(key: &'a Key) -> Name<'a> {
         let name = key.as_str();
         let described = name.strip_prefix(METADATA);
         Name { stream: described.unwrap_or(name), is_metadata: described.is_some() }
@@ -85,7 +85,7 @@ impl<'a> Name<'a> {
             Op::Delete { is_final: false, .. } | Op::SetMetadata { .. } => {
                 Name { stream: key.as_str(), is_metadata: true }
             }
-            _ => Name::of(key),
+            _ => Name::from_key(key),
         }
     }
 
@@ -154,7 +154,7 @@ impl<'a> Facts<'a> {
                         facts.shown = facts.shown.max(events.iter().map(|event| event.position).max());
                     }
                     for Seen { position, revision, event, stream } in events.iter() {
-                        let stream = Name::of(stream.as_ref().unwrap_or(key));
+                        let stream = Name::from_key(stream.as_ref().unwrap_or(key));
                         if *event == 0 && stream.is_metadata {
                             facts.own.insert(*position, stream);
                         }
@@ -166,7 +166,9 @@ impl<'a> Facts<'a> {
             }
         }
         facts.unseen = spans.iter().position(|span| match (&span.attempt.key, span.ret()) {
-            (Some(key), Some(Ret::Refused { last: Some(last) })) => facts.at(Name::of(key), *last).is_none(),
+            (Some(key), Some(Ret::Refused { last: Some(last) })) => {
+                facts.at(Name::from_key(key), *last).is_none()
+            }
             _ => false,
         });
         Ok(facts)

@@ -33,7 +33,7 @@ fn explain(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
     let facts = Facts::gather(spans)?;
     appends(spans, &facts)?;
     let positions = facts.all_positions();
-    let deletions = Deletions::of(spans, &facts, &positions)?;
+    let deletions = Deletions::new(spans, &facts, &positions)?;
     let mut appends = vec![None; spans.len()];
     for (append, asked) in facts.appends.iter().enumerate() {
         appends[asked.attempts[0]] = Some(append);
@@ -259,8 +259,9 @@ fn states(
                     // `first` became visible. There is no lower bound, because the starting revision itself
                     // need not exist.
                     (true, true) => {
-                        let next =
-                            facts.at(Name::of(stream), first).and_then(|event| facts.visible_from(event));
+                        let next = facts
+                            .at(Name::from_key(stream), first)
+                            .and_then(|event| facts.visible_from(event));
                         let to = next.map(Known::state_before);
                         States { to, ..any }
                     }
@@ -293,7 +294,7 @@ fn subscription(
     // A subscription may filter out metadata streams, which also record deletions. So expect their events
     // only if the response contains at least one.
     let mut streams = events.iter().filter_map(|event| event.stream.as_ref());
-    let has_metadata = streams.any(|stream| Name::of(stream).is_metadata);
+    let has_metadata = streams.any(|stream| Name::from_key(stream).is_metadata);
     let is_wanted = |(position, known): &&(u64, Known<u64>)| {
         let stream = facts.stream(*position, known.value);
         stream.is_some_and(|stream| stream.begins_with(prefix) && (has_metadata || !stream.is_metadata))
@@ -341,7 +342,7 @@ fn between(
     let Some(stream) = &span.attempt.key else {
         return Ok(States { from: Known { value: facts.empty(), by: op }, to: None });
     };
-    let name = Name::of(stream);
+    let name = Name::from_key(stream);
     let own = last.and_then(|last| facts.at(name, last));
     if let Some(event) = own.filter(|event| !facts.is_whole(*event)) {
         let sentence = format!(

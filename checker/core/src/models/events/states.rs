@@ -93,7 +93,7 @@ pub(super) fn states<'a>(
 ) -> Result<FxHashMap<&'a str, Stream>, Clash> {
     let mut streams: FxHashMap<&str, Stream> = FxHashMap::default();
     for Seen { position, event, stream, .. } in events {
-        let Some(name) = stream.as_ref().map(Name::of) else { continue };
+        let Some(name) = stream.as_ref().map(Name::from_key) else { continue };
         // When a deleted stream is recreated, the store-generated event takes effect together with the
         // append.
         if !facts.changed.contains(name.stream) || facts.own.contains_key(position) {

@@ -22,7 +22,7 @@ pub(crate) fn explain(refuted: Prefix<'_, '_>) -> Explanation {
 
 /// Finds a contradiction between two or three ops. A linearizable history has none.
 fn contradiction(refuted: Prefix<'_, '_>, text: &str) -> Option<Explanation> {
-    let puts = Puts::of(refuted, text);
+    let puts = Puts::from_prefix(refuted, text);
     never_written(refuted, text)
         .or_else(|| lost(refuted, text, &puts))
         .or_else(|| swapped(refuted, text, &puts))
@@ -83,7 +83,7 @@ fn lost(refuted: Prefix<'_, '_>, text: &str, puts: &Puts) -> Option<Explanation>
 fn swapped(refuted: Prefix<'_, '_>, text: &str, puts: &Puts) -> Option<Explanation> {
     let from = refuted.culprit().from();
     let places = refuted.spans.iter().enumerate().filter(|(_, span)| span.end() < from);
-    let places: Vec<Place<'_, '_>> = places.filter_map(|all| Place::of(all, text)).collect();
+    let places: Vec<Place<'_, '_>> = places.filter_map(|all| Place::new(all, text)).collect();
     // `places` is in invocation order. For each of its suffixes, find the append whose last occurrence in the
     // result comes first.
     let mut earliest: Vec<usize> = (0..places.len()).collect();
@@ -115,7 +115,7 @@ struct Place<'s, 'a> {
 }
 
 impl<'s, 'a> Place<'s, 'a> {
-    fn of((number, span): (usize, &'s Span<'a, Op>), text: &str) -> Option<Place<'s, 'a>> {
+    fn new((number, span): (usize, &'s Span<'a, Op>), text: &str) -> Option<Place<'s, 'a>> {
         let Op::Append(part) = &span.attempt.op else { return None };
         Some(Place {
             number,
@@ -152,7 +152,7 @@ fn is_put_after(refuted: Prefix<'_, '_>, op: &Span<'_, Op>) -> bool {
 struct Puts([Option<(u64, u64)>; 2]);
 
 impl Puts {
-    fn of(refuted: Prefix<'_, '_>, text: &str) -> Puts {
+    fn from_prefix(refuted: Prefix<'_, '_>, text: &str) -> Puts {
         let mut last = [None; 2];
         for span in refuted.spans.iter().filter(|span| !span.attempt.failed()) {
             let begins = matches!(&span.attempt.op, Op::Put(put) if text.starts_with(&**put));
@@ -242,7 +242,7 @@ mod tests {
         fn explainable_histories_have_no_contradiction(steps in steps()) {
             let history = history(&steps);
             prop_assume!(crate::kv::kv().check(&history, &Budget::default()).word() == "valid");
-            let model = Kv::of(&history);
+            let model = Kv::from_history(&history);
             for (_, attempts) in by_key(&history) {
                 for attempt in &attempts {
                     let (Some(Ret::Value(text)), Some(end)) = (attempt.ret(), attempt.completed) else { continue };

@@ -141,13 +141,14 @@ pub struct Kv {
 }
 
 impl Kv {
-    /// Creates a model that distinguishes all strings. It must give the same verdicts as [`Kv::of`].
+    /// Creates a model that distinguishes all strings. It must give the same verdicts as
+    /// [`Kv::from_history`].
     pub fn plain() -> Kv {
         Kv { got: None, sorted: OnceLock::new() }
     }
 
     /// Creates a model that distinguishes only the strings that matter in this history.
-    pub fn of(history: &History<Op, Ret>) -> Kv {
+    pub fn from_history(history: &History<Op, Ret>) -> Kv {
         let answers = history.attempts.iter().filter_map(Attempt::ret);
         let got = answers.filter_map(|ret| match ret {
             Ret::Value(text) => Some(Arc::clone(text)),
@@ -279,8 +280,8 @@ impl Checker<Op, Ret> for KvChecker {
         "kv"
     }
 
-    /// Checks a history while it is being written. Uses [`Kv::plain`], because the faster [`Kv::of`] needs
-    /// the results of all gets in advance.
+    /// Checks a history while it is being written. Uses [`Kv::plain`], because the faster
+    /// [`Kv::from_history`] needs the results of all gets in advance.
     fn watch(
         &self,
         lines: &mut dyn Iterator<Item = Line<Op, Ret>>,
@@ -295,7 +296,7 @@ impl Checker<Op, Ret> for KvChecker {
     }
 
     fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict {
-        let checker = Linearizable::new(self.name(), Kv::of(history)).ruled_by(&rules::KV);
+        let checker = Linearizable::new(self.name(), Kv::from_history(history)).ruled_by(&rules::KV);
         checker.with(self.setup).check(history, budget)
     }
 }

@@ -70,7 +70,7 @@ pub enum Ret {
 
 impl Ret {
     /// Returns `Done` if `done` is true, and `Refused` otherwise.
-    pub fn of(done: bool) -> Ret {
+    pub fn from_done(done: bool) -> Ret {
         if done { Ret::Done } else { Ret::Refused }
     }
 }
@@ -127,7 +127,7 @@ impl Operation for Op {
         }
         match (self, &completion.result) {
             (_, None) | (Op::Release(_) | Op::Write(_), Some(Value::Null)) => Ok(Ret::Done),
-            (_, Some(Value::Bool(done))) => Ok(Ret::of(*done)),
+            (_, Some(Value::Bool(done))) => Ok(Ret::from_done(*done)),
             (Op::Acquire(_), Some(result)) => match result.as_u64() {
                 Some(token @ 1..) => Ok(Ret::Token(token)),
                 _ => Err(bad("result", "acquire", "true, false or the number of the holder, from 1", result)),

@@ -154,7 +154,7 @@ struct Cluster {
 impl Cluster {
     /// Builds a cluster from `members`, the ops that wrote or observed `value`. Returns `None` unless there
     /// is exactly one writer and at least one acknowledged op.
-    fn of(refuted: Prefix<'_, '_>, value: u64, members: &[usize]) -> Option<Cluster> {
+    fn new(refuted: Prefix<'_, '_>, value: u64, members: &[usize]) -> Option<Cluster> {
         let spans = &refuted.spans;
         let content = Some(Content::Value(value));
         let produces =
@@ -181,7 +181,7 @@ impl Cluster {
         members.sort_unstable();
         let of_value = |all: &[(u64, usize)]| {
             let (value, ops): (u64, Vec<usize>) = (all[0].0, all.iter().map(|&(_, op)| op).collect());
-            Some((value, Cluster::of(refuted, value, &ops)?))
+            Some((value, Cluster::new(refuted, value, &ops)?))
         };
         members.chunk_by(|one, two| one.0 == two.0).filter_map(of_value).collect()
     }

@@ -245,9 +245,9 @@ fn clients_log_in_again_and_no_secret_is_recorded() {
     let dir = test_dir(&[("server.py", SERVER_WITH_LOGIN), ("system.toml", SYSTEM_WITH_LOGIN)]);
     let mut harness = command(dir.path(), "--system system.toml --time-limit 3 --seed 1");
     harness.args(["--set", "password=hush &password"]);
-    assert!(Run::of(harness.env_remove("TENANT")).stderr.contains("variable TENANT is not set"));
+    assert!(Run::from_command(harness.env_remove("TENANT")).stderr.contains("variable TENANT is not set"));
 
-    let run = Run::of(harness.env("TENANT", "hush-tenant"));
+    let run = Run::from_command(harness.env("TENANT", "hush-tenant"));
     let counts = &run.report["figures"]["by_f"];
     assert!(counts["login"]["ok"].as_u64() > Some(1) && counts["write"]["ok"].as_u64() > Some(0), "{run}");
     assert_eq!(run.report["figures"]["ops"]["info"], 0, "{run}");

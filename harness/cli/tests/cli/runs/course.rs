@@ -35,7 +35,7 @@ fn grade(course: &TempDir, words: &str) -> Run {
     let mut harness = Command::new(HARNESS);
     // Use one thread, because a second thread would mostly waste time on seeds beyond the first failure.
     harness.args(["course", "--json", "--no-shrink", "--threads", "1"]).args(words.split_whitespace());
-    Run::of(harness.env("PATH", &*PYTHON_PATH).current_dir(course.path().join("course")))
+    Run::from_command(harness.env("PATH", &*PYTHON_PATH).current_dir(course.path().join("course")))
 }
 
 #[track_caller]
@@ -272,7 +272,7 @@ fn slow_raft_passes_and_planted_bugs_are_found() {
         let words =
             format!("maelstrom test --json --nemesis all --strict --no-shrink {seeds} --bin {program}");
         let mut harness = Command::new(HARNESS);
-        Run::of(
+        Run::from_command(
             harness
                 .args(words.split(' '))
                 .env("PATH", &*PYTHON_PATH)
@@ -304,7 +304,7 @@ fn majority_must_serve_once_it_has_done_without_the_other_node() {
                      --seed 0 --replay case.json --bin solutions/planted.py NeedsAllLater";
         let mut harness = Command::new(HARNESS);
         harness.args(words.split_whitespace()).env("PATH", &*PYTHON_PATH);
-        Run::of(harness.current_dir(course.path().join("course")))
+        Run::from_command(harness.current_dir(course.path().join("course")))
     };
 
     // In the first run, the cluster is unavailable while n0 is cut off. That is valid, because n0 could be a

@@ -54,7 +54,7 @@ fn harness(dir: &TempDir) -> Command {
 /// Returns the findings of a search by their names.
 fn search(dir: &TempDir, more: &[&str]) -> BTreeMap<String, Value> {
     let words = format!("search --json --out . --seeds 0..16 {FLAGS}");
-    let search = Run::of(harness(dir).args(words.split(' ')).args(more));
+    let search = Run::from_command(harness(dir).args(words.split(' ')).args(more));
     search.assert_verdict("invalid");
     let findings = search.report["findings"].as_array().unwrap().iter();
     findings.map(|finding| (finding["name"].as_str().unwrap().to_owned(), finding.clone())).collect()
@@ -103,8 +103,9 @@ fn five_bugs_are_five_findings_and_each_reduced_case_shows_its_own() {
     let elsewhere = test_dir(&[]);
     for (name, finding) in &findings {
         let words = shlex::split(finding["repeat"].as_str().unwrap()).unwrap();
-        let repeat =
-            Run::of(harness(&elsewhere).args(words.iter().skip_while(|word| *word != "run")).arg("--json"));
+        let repeat = Run::from_command(
+            harness(&elsewhere).args(words.iter().skip_while(|word| *word != "run")).arg("--json"),
+        );
         repeat.assert_verdict("invalid");
         assert!(names(&repeat).contains(&name.as_str()), "{name}: {repeat}");
     }

@@ -21,7 +21,7 @@ fn finding_in_output_that_does_not_fit_on_the_disk_fails_the_run() {
     let mut harness = Command::new("unshare");
     harness.args(["--map-root-user", "--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_harness")]);
 
-    let run = Run::of(harness.current_dir(&dir));
+    let run = Run::from_command(harness.current_dir(&dir));
 
     run.assert_verdict("invalid");
     assert_eq!(run.report["logs"]["findings"][0]["pattern"], "corrupt", "{run}");

@@ -29,7 +29,7 @@ fn command(dir: &Path, node: &str, flags: &str) -> Command {
 }
 
 fn test_in(dir: &Path, node: &str, flags: &str) -> Run {
-    Run::of(&mut command(dir, node, flags))
+    Run::from_command(&mut command(dir, node, flags))
 }
 
 fn test(node: &str, flags: &str) -> Run {
@@ -68,8 +68,9 @@ fn correct_node_passes_every_workload() {
             test_in(dir.path(), workload, &format!("--strict --seed {seed}")).assert_verdict("valid");
         }
         if workload != "echo" {
-            let checked =
-                Run::of(Command::new(HARNESS).args(["check", "--json", "store/latest"]).current_dir(&dir));
+            let checked = Run::from_command(
+                Command::new(HARNESS).args(["check", "--json", "store/latest"]).current_dir(&dir),
+            );
             checked.assert_verdict("valid");
         }
     }
@@ -304,7 +305,7 @@ fn wrong_arguments_are_rejected_with_a_hint() {
         ("maelstrom test --bin node.py --nodes n1,c1", "not a client's name"),
         ("challenge 7 --bin node.py", "known: 1, 2, 3a"),
     ] {
-        let run = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&dir));
+        let run = Run::from_command(Command::new(HARNESS).args(words.split(' ')).current_dir(&dir));
         assert!(run.code == Some(254) && run.stderr.contains(fix), "{words}: {}", run.stderr);
     }
 }
@@ -325,7 +326,7 @@ fn recheck_accepts_a_fixed_node_but_not_one_that_rejects_requests() {
     for (node, status) in [("", "still-fails"), ("-- echo refuses", "other-bug"), ("-- echo", "fixed")] {
         let mut harness = Command::new(HARNESS);
         harness.args(["recheck", "--json", "store/latest"]).args(node.split_whitespace());
-        let recheck = Run::of(harness.current_dir(&dir).env("PATH", &*PYTHON_PATH));
+        let recheck = Run::from_command(harness.current_dir(&dir).env("PATH", &*PYTHON_PATH));
         assert_eq!(recheck.report["findings"][0]["status"], status, "{recheck}");
     }
 }

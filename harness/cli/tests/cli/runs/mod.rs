@@ -106,7 +106,7 @@ fn test_dir_with_step(step: &str) -> TempDir {
 
 /// Executes a run without retrying.
 fn run(dir: &TempDir, flags: &str) -> Run {
-    Run::of(&mut command(dir.path(), flags))
+    Run::from_command(&mut command(dir.path(), flags))
 }
 
 /// Reads a JSON file, such as `run.json`, from the latest run in this directory.

@@ -13,7 +13,7 @@ fn run_under(ulimit: &str) -> (Run, String) {
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!(r#"{ulimit} && exec "$0" "$@""#), env!("CARGO_BIN_EXE_harness")]);
     shell.args("run --json --out . --concurrency 300 --nemesis none --time-limit 10".split(' '));
-    let run = Run::of(shell.current_dir(dir.path()).stdin(Stdio::null()));
+    let run = Run::from_command(shell.current_dir(dir.path()).stdin(Stdio::null()));
     let history = fs::read_to_string(dir.path().join("latest/history.jsonl")).unwrap();
     (run, history)
 }

@@ -45,7 +45,7 @@ pub(super) struct Project(TempDir);
 impl Project {
     pub(super) fn correct() -> Project {
         let project = Project(tempfile::tempdir().unwrap());
-        let init = Run::of(&mut project.command("init orders ."));
+        let init = Run::from_command(&mut project.command("init orders ."));
         assert_eq!(init.code, Some(0), "{init}");
         project.fix(NO_IDEMPOTENCY_KEY);
         project
@@ -111,7 +111,7 @@ impl Project {
     }
 
     pub(super) fn harness(&self, words: &str) -> Run {
-        Run::of(self.command(words).arg("--json"))
+        Run::from_command(self.command(words).arg("--json"))
     }
 
     /// Runs `harness search` for one seed with this schedule, and with the known findings in `known/`.

@@ -59,7 +59,7 @@ impl RunningCopy<'_> {
 
     #[track_caller]
     fn shell(&self, script: &str) -> String {
-        let run = Run::of(&mut self.command(script));
+        let run = Run::from_command(&mut self.command(script));
         assert_eq!(run.code, Some(0), "{script}: {run}");
         run.stdout
     }

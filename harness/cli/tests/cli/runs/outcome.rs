@@ -31,7 +31,7 @@ impl From<Output> for Run {
 }
 
 impl Run {
-    pub(super) fn of(command: &mut Command) -> Run {
+    pub(super) fn from_command(command: &mut Command) -> Run {
         command.output().unwrap().into()
     }
 

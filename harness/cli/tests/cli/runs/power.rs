@@ -268,7 +268,7 @@ fn machine_without_fuse_gets_a_hint() {
     let deny = r#"mount --bind /dev/fuse /dev/fuse && mount -o remount,bind,nodev /dev/fuse && exec "$0" run --nemesis power"#;
     let mut denied = Command::new("unshare");
     denied.args(["--map-root-user", "--mount", "sh", "-c", deny, env!("CARGO_BIN_EXE_harness")]);
-    let run = Run::of(&mut denied);
+    let run = Run::from_command(&mut denied);
     assert_eq!((run.code, run.stderr.lines().count()), (Some(254), 1), "{run}");
     assert!(
         run.stderr.contains("cannot open /dev/fuse") && run.stderr.contains("sudo chmod 666 /dev/fuse"),

@@ -109,7 +109,7 @@ const SYSCTL_HINT: &str = "sysctl user.max_user_namespaces=";
 #[test]
 fn without_namespaces_a_capture_is_rejected() {
     if has_namespaces() {
-        let said = Run::of(&mut command_in(FORBID_NAMESPACES, &test_dir(&[]), "--capture")).stderr;
+        let said = Run::from_command(&mut command_in(FORBID_NAMESPACES, &test_dir(&[]), "--capture")).stderr;
         assert!(said.contains("--capture needs a private network") && said.contains(SYSCTL_HINT), "{said}");
         assert_eq!(said.lines().count(), 1);
     }
@@ -119,7 +119,8 @@ fn without_namespaces_a_capture_is_rejected() {
 #[cfg(target_arch = "x86_64")]
 fn without_namespaces_virtual_time_names_the_setting() {
     if has_namespaces() {
-        let error = Run::of(&mut command_in(FORBID_NAMESPACES, &test_dir(&[]), "--virtual-time")).stderr;
+        let error =
+            Run::from_command(&mut command_in(FORBID_NAMESPACES, &test_dir(&[]), "--virtual-time")).stderr;
         assert!(error.contains("cannot create namespaces") && error.contains(SYSCTL_HINT), "{error}");
     }
 }

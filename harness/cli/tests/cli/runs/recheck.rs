@@ -35,14 +35,14 @@ fn project() -> Option<TempDir> {
         return None;
     }
     let project = test_dir(&[("system.toml", SYSTEM), ("server.conf", CONFIG), ("schedule.toml", SCHEDULE)]);
-    Run::of(&mut harness(project.path(), RUN)).assert_verdict("invalid");
+    Run::from_command(&mut harness(project.path(), RUN)).assert_verdict("invalid");
     // Give the reducer too little time to try any smaller case, so that the saved case doesn't depend on the
     // machine's speed.
-    Run::of(&mut harness(project.path(), "reduce histories/runs/latest --for 1ms --threads 1"))
+    Run::from_command(&mut harness(project.path(), "reduce histories/runs/latest --for 1ms --threads 1"))
         .assert_verdict("invalid");
     // `recheck` must use the project's `system.toml`. The run directory has a copy, but that copy can't start
     // a node.
-    Run::of(&mut harness(project.path(), "recheck latest")).assert_verdict("invalid");
+    Run::from_command(&mut harness(project.path(), "recheck latest")).assert_verdict("invalid");
     fs::create_dir(project.path().join("known")).unwrap();
     let report = project.path().join("histories/runs/latest/reduced");
     fs::rename(report, project.path().join("known/lost")).unwrap();
@@ -58,7 +58,7 @@ fn harness(directory: &Path, words: &str) -> Command {
 
 #[track_caller]
 fn assert_recheck(project: &TempDir, flags: &str, code: i32, status: &str) {
-    let recheck = Run::of(&mut harness(project.path(), &format!("recheck known {flags}")));
+    let recheck = Run::from_command(&mut harness(project.path(), &format!("recheck known {flags}")));
     assert_eq!(recheck.report["findings"][0]["status"], status, "{recheck}");
     assert_eq!(recheck.code, Some(code), "{recheck}");
 }
@@ -76,8 +76,10 @@ fn assert_only_the_real_fix_passes(project: &TempDir) {
     assert_recheck(project, "--set appendfsync=always", 1, "still-fails");
     assert_recheck(project, FIX, 0, "fixed");
 
-    let replay =
-        Run::of(&mut harness(project.path(), &format!("run --virtual-time --replay known/lost {FIX}")));
+    let replay = Run::from_command(&mut harness(
+        project.path(),
+        &format!("run --virtual-time --replay known/lost {FIX}"),
+    ));
     assert_eq!(replay.report["virtual_time"]["is_recorded_run"], false, "{replay}");
     assert!(replay.report["recheck"].as_str().unwrap().ends_with("recheck known/lost"), "{replay}");
 
@@ -103,12 +105,12 @@ fn assert_report_works_without_the_project_and_its_password(project: TempDir) {
     let readme = fs::read_to_string(report.join("README.md")).unwrap();
     let command = readme.lines().find_map(|line| line.strip_prefix("    harness recheck")).unwrap();
     let mut recheck = harness(&report, &format!("recheck {command}"));
-    let without_secret = Run::of(&mut recheck);
+    let without_secret = Run::from_command(&mut recheck);
     assert!(
         without_secret.stderr.contains("set the environment variable SECRET_MASTERAUTH"),
         "{without_secret}"
     );
-    Run::of(recheck.env("SECRET_MASTERAUTH", "another")).assert_verdict("invalid");
+    Run::from_command(recheck.env("SECRET_MASTERAUTH", "another")).assert_verdict("invalid");
 }
 
 #[test]
@@ -121,7 +123,7 @@ fn power_failure_needs_a_measured_rate_and_data_on_the_faulty_disk() {
     let config = format!("{CONFIG}appendonly yes\nappendfsync no\n");
     let project =
         test_dir(&[("system.toml", SYSTEM), ("server.conf", &config), ("schedule.toml", &schedule)]);
-    Run::of(&mut harness(project.path(), RUN)).assert_verdict("invalid");
+    Run::from_command(&mut harness(project.path(), RUN)).assert_verdict("invalid");
     fs::rename(
         project.path().join("histories/runs/latest").canonicalize().unwrap(),
         project.path().join("known"),
@@ -139,7 +141,7 @@ fn power_failure_needs_a_measured_rate_and_data_on_the_faulty_disk() {
         exec redis-server {config}/server.conf --bind {host} --port {port} --dir {data}/.."""]"#;
     let moved = SYSTEM.lines().map(|line| if line.starts_with("start") { start } else { line });
     fs::write(project.path().join("system.toml"), moved.collect::<Vec<_>>().join("\n")).unwrap();
-    let recheck = Run::of(&mut harness(project.path(), "recheck known"));
+    let recheck = Run::from_command(&mut harness(project.path(), "recheck known"));
     recheck.assert_verdict("unknown");
     assert!(recheck.report["findings"][0]["reason"].as_str().unwrap().contains("control runs"), "{recheck}");
 }
@@ -150,7 +152,7 @@ fn known_finding_is_not_reduced_and_hides_none_with_other_faults() {
     const SEARCH: &str = "search --system system.toml --virtual-time --nemesis kill --interval 1,1 \
                           --time-limit 4 --seeds 0..1 --reduce-for 1ms --known known";
     let Some(project) = project() else { return };
-    let search = || Run::of(&mut harness(project.path(), SEARCH));
+    let search = || Run::from_command(&mut harness(project.path(), SEARCH));
     let known = search();
     known.assert_verdict("valid");
     assert_eq!(known.report["known"][0]["runs"], 1, "{known}");
@@ -178,7 +180,7 @@ role.worker = { nodes = 1, port = false, start = ["sleep", "600"] }
     }
     let project = test_dir(&[("system.toml", APPLICATION), ("schedule.toml", SCHEDULE)]);
     let run = "run --system system.toml --schedule schedule.toml --time-limit 3";
-    Run::of(&mut harness(project.path(), run)).assert_verdict("invalid");
+    Run::from_command(&mut harness(project.path(), run)).assert_verdict("invalid");
 
     let latest = project.path().join("histories/runs/latest");
     let mut reduce = harness(project.path(), "reduce latest").stdout(Stdio::null()).spawn().unwrap();
@@ -191,6 +193,6 @@ role.worker = { nodes = 1, port = false, start = ["sleep", "600"] }
     assert_recheck(&project, "", 1, "still-fails");
 
     fs::write(project.path().join("system.toml"), APPLICATION.replace("db", "store")).unwrap();
-    let renamed = Run::of(&mut harness(project.path(), "recheck known"));
+    let renamed = Run::from_command(&mut harness(project.path(), "recheck known"));
     assert!(renamed.stderr.contains("no longer exists (unknown role `db`"), "{renamed}");
 }

@@ -341,7 +341,7 @@ fn redis_keeps_its_other_keys() {
     killed.kill().unwrap();
     killed.wait().unwrap();
     let killed = fs::canonicalize(server.dir.path().join("latest")).unwrap();
-    let next = Run::of(&mut server.command(&format!("--system {with_password} --time-limit 0.1")));
+    let next = Run::from_command(&mut server.command(&format!("--system {with_password} --time-limit 0.1")));
     assert!(next.stderr.contains(&format!("heal {}\n", killed.display())), "{next}");
     let next = server.assert_password_hidden(next);
     assert_eq!(super::record(&server.dir, "case.json")["password_variable"], "SECRET_URL_PASSWORD", "{next}");
@@ -356,7 +356,7 @@ fn redis_keeps_its_other_keys() {
 /// Runs `harness heal` on a run directory, with a Redis password.
 pub(super) fn heal(dir: &Path, password: &str) -> Run {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
-    Run::of(harness.arg("heal").arg(dir).env("REDISCLI_AUTH", password))
+    Run::from_command(harness.arg("heal").arg(dir).env("REDISCLI_AUTH", password))
 }
 
 const ETCD: &str = "exec etcd --data-dir data --bcrypt-cost 4 --cert-file server.pem --key-file server.key \

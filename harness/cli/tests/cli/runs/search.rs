@@ -37,7 +37,9 @@ fn system() -> TempDir {
 
 pub(super) fn harness(dir: &TempDir, words: &str) -> Run {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
-    Run::of(harness.args(words.split_whitespace()).arg("--json").current_dir(dir).stdin(Stdio::null()))
+    Run::from_command(
+        harness.args(words.split_whitespace()).arg("--json").current_dir(dir).stdin(Stdio::null()),
+    )
 }
 
 const SHORT: &str = "search --system system.toml --nemesis none --time-limit 1 --out .";

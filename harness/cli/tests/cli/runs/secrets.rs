@@ -166,7 +166,7 @@ fn harness(project: &TempDir, words: &str, variables: &[(&str, &str)]) -> Run {
         .env("PATH", &*PYTHON_PATH)
         .env("INHERITED_TOKEN", "hush-inherited")
         .envs(variables.iter().copied());
-    let run = Run::of(&mut harness);
+    let run = Run::from_command(&mut harness);
     let name = project.path().file_name().unwrap().to_str().unwrap();
     assert_no_password(&format!("{}{}", run.stdout, run.stderr), name, words);
     assert_safe_to_upload(&project.path().join("out"), name);

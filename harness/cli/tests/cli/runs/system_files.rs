@@ -270,7 +270,9 @@ fn node_that_does_not_come_up_gets_one_sentence() {
 fn init_copies_a_system_that_can_be_tested() {
     let dir = test_dir(&[]);
     let harness = |words: &str| {
-        Run::of(Command::new(env!("CARGO_BIN_EXE_harness")).args(words.split(' ')).current_dir(&dir))
+        Run::from_command(
+            Command::new(env!("CARGO_BIN_EXE_harness")).args(words.split(' ')).current_dir(&dir),
+        )
     };
     assert_eq!(harness("init").code, Some(0));
     assert_eq!(harness("init").code, Some(254), "files are never overwritten");

@@ -56,14 +56,14 @@ fn failure_repeats_in_another_directory_and_shell() {
     let path = format!("/nonexistent/bin:{}", std::env::var("PATH").unwrap());
     let mut replay = command(other_dir.path(), "--virtual-time --replay");
     let replayed =
-        Run::of(replay.arg(&case).env("TMUX_PANE", "%7").env("TZ", "Asia/Tokyo").env("PATH", path));
+        Run::from_command(replay.arg(&case).env("TMUX_PANE", "%7").env("TZ", "Asia/Tokyo").env("PATH", path));
     assert_eq!(checksum(&replayed), checksum(&first));
     assert_eq!(replayed.reason(), first.reason());
 
     // The checksum must be able to tell two runs apart.
     let [second, third] = [2, 3].map(|seed| {
         let flags = format!("--virtual-time --seed {seed} --time-limit 0.2 --replay");
-        Run::of(command(other_dir.path(), &flags).arg(&case).env("EXTRA", "1"))
+        Run::from_command(command(other_dir.path(), &flags).arg(&case).env("EXTRA", "1"))
     });
     let note = second.report["virtual_time"]["notes"][0].as_str().unwrap();
     assert!(note.ends_with("; new variables: EXTRA"), "{note}");
@@ -232,7 +232,7 @@ fn lost_write_of_sentinel_is_reduced_to_a_few_ops() {
     // `--reduce-for` counts real time, so make it long enough for a busy machine.
     let words = "search --json --out . --system redis-sentinel --workload set --virtual-time --fail-fast --seed 0 \
                  --reduce-for 60m";
-    let search = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&dir));
+    let search = Run::from_command(Command::new(HARNESS).args(words.split(' ')).current_dir(&dir));
     search.assert_verdict("invalid");
     let reduction = &search.report["findings"][0]["reduction"];
     let size = |key: &str| reduction["after"][key].as_u64().unwrap_or_else(|| panic!("{search}"));
@@ -250,8 +250,9 @@ fn json_keys_of_a_finding_stay() {
     }
     let dir = one_node(&format!("{REDIS} --save \"\""));
     let harness = |words: &str| {
-        let run =
-            Run::of(Command::new(HARNESS).args(words.split_whitespace()).arg("--json").current_dir(&dir));
+        let run = Run::from_command(
+            Command::new(HARNESS).args(words.split_whitespace()).arg("--json").current_dir(&dir),
+        );
         run.assert_verdict("invalid");
         run.report
     };

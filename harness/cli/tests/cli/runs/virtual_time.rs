@@ -35,7 +35,7 @@ done
 pub(super) fn is_skipped() -> bool {
     static SKIP_REASON: LazyLock<Option<String>> = LazyLock::new(|| {
         let (_directory, mut harness) = echo(":", "--seed 0");
-        let run = Run::of(&mut harness);
+        let run = Run::from_command(&mut harness);
         run.stderr.lines().find(|line| line.contains("runs are in real time")).map(str::to_owned)
     });
     if let Some(why) = &*SKIP_REASON {
@@ -48,7 +48,7 @@ fn raft(dir: &TempDir, flags: &str, bug: &str) -> Run {
     let words = format!("maelstrom test --json {RAFT} {flags} -- maelstrom example-node {bug}");
     let mut words: Vec<&str> = words.split_whitespace().collect();
     words.splice(2..2, ["--bin", HARNESS]);
-    Run::of(Command::new(HARNESS).args(words).current_dir(dir))
+    Run::from_command(Command::new(HARNESS).args(words).current_dir(dir))
 }
 
 /// Returns a directory with the echo node, and the command that tests it.
@@ -80,7 +80,8 @@ fn seeds_give_the_same_messages_however_they_are_divided() {
     let parts = ["1/2", "2/2"].map(|part| raft(&dir, &format!("--seeds 0..4 --threads 1 --part {part}"), ""));
     assert_ne!(parts[0].report["checksum"], parts[1].report["checksum"]);
 
-    let merged = Run::of(Command::new(HARNESS).args(["merge", "--json", "store"]).current_dir(&dir));
+    let merged =
+        Run::from_command(Command::new(HARNESS).args(["merge", "--json", "store"]).current_dir(&dir));
     merged.assert_verdict("valid");
     assert_eq!(merged.report["runs"], 4);
     assert_eq!(merged.report["checksum"], *checksum(&whole));
@@ -121,7 +122,7 @@ fn storm_is_cut_short_and_the_search_goes_on() {
     }
     let storm = r#"while :; do echo '{"src":"n0","dest":"n0","body":{"type":"storm"}}'; done"#;
     let (_directory, mut harness) = echo(storm, "--seeds 0..2 --threads 1");
-    let run = Run::of(&mut harness);
+    let run = Run::from_command(&mut harness);
     run.assert_verdict("unknown");
     assert_eq!(run.report["series"]["runs"], 2);
     let group = &run.report["series"]["unknown"]["a run was cut short by its budget"];
@@ -136,7 +137,7 @@ fn real_time_has_the_same_case_and_its_failure_is_reduced() {
     }
     let faults = |flags: &str| {
         let (dir, mut harness) = echo(":", &format!("--nemesis loss,late,pause --seed 2{flags}"));
-        Run::of(&mut harness).assert_verdict("valid");
+        Run::from_command(&mut harness).assert_verdict("valid");
         let history = fs::read_to_string(dir.path().join("store/latest/history.jsonl")).unwrap();
         let lines = history.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
         let faults = lines.filter(|line| line["process"] == "nemesis");
@@ -145,11 +146,11 @@ fn real_time_has_the_same_case_and_its_failure_is_reduced() {
     assert!(!faults("").is_empty() && faults("") == faults(" --real-time"));
 
     let (dir, mut harness) = echo("(( ++count < 3 )) || exit 3", "--rate 20");
-    Run::of(&mut harness).assert_verdict("invalid");
+    Run::from_command(&mut harness).assert_verdict("invalid");
     fs::copy(dir.path().join("store/latest/case.json"), dir.path().join("case.json")).unwrap();
     harness.args(["--replay", "case.json", "--shrink"]);
-    assert_eq!(size(&Run::of(&mut harness), "ops"), 3);
-    assert_eq!(size(&Run::of(harness.arg("--real-time")), "ops"), 3);
+    assert_eq!(size(&Run::from_command(&mut harness), "ops"), 3);
+    assert_eq!(size(&Run::from_command(harness.arg("--real-time")), "ops"), 3);
 }
 
 #[test]
@@ -176,7 +177,7 @@ fn failure_that_does_not_repeat_is_reported_as_such() {
     // Make only the first run fail. The marker file is next to the program, because each run gets a new
     // working directory.
     let (_directory, mut harness) = echo(r#"[ -e "$0.ran" ] || { : > "$0.ran"; exit 3; }"#, "--seed 0");
-    let run = Run::of(&mut harness);
+    let run = Run::from_command(&mut harness);
     run.assert_verdict("invalid");
     assert_eq!(run.report["repetition"], "no-failure");
     assert!(run.report["remarks"].to_string().contains("did not repeat"), "{run}");
@@ -188,7 +189,7 @@ fn nondeterministic_call_is_named() {
         return;
     }
     let (_directory, mut harness) = echo("python3 -c 'import socket; socket.socket()'", "--seed 0 --rate 1");
-    let run = Run::of(&mut harness);
+    let run = Run::from_command(&mut harness);
     run.assert_verdict("valid");
     assert_eq!(run.report["search"]["results"]["situations"]["not repeatable: socket"]["runs"], 1);
 }
@@ -200,7 +201,7 @@ fn endless_computation_names_the_node_and_its_message() {
         return;
     }
     let (_directory, mut harness) = echo("while :; do :; done", "--seed 0");
-    let run = Run::of(&mut harness);
+    let run = Run::from_command(&mut harness);
     run.assert_verdict("unknown");
     assert!(
         run.reason().starts_with("n0 computed for seconds") && run.reason().contains("Please echo"),
@@ -214,7 +215,7 @@ fn unsupported_blocking_call_is_unknown() {
         return;
     }
     let (_directory, mut harness) = echo("mkfifo fifo; : > fifo", "--seeds 0..2");
-    let run = Run::of(&mut harness);
+    let run = Run::from_command(&mut harness);
     run.assert_verdict("unknown");
     assert!(run.reason().contains("in `open`") && run.reason().contains("--seed 0 --real-time"), "{run}");
     assert_eq!(run.report["series"]["runs"], 2, "a later seed could be invalid");
@@ -249,7 +250,7 @@ fn reducing_does_not_trade_one_crash_for_another() {
         (( ++count > 1 )) || [ "${BASH_REMATCH[1]}" = "$(< "$0.first")" ] || exit 4
         (( count < 3 )) || exit 3"#;
     let (_directory, mut harness) = echo(command, "--seed 0 --rate 10");
-    let run = Run::of(&mut harness);
+    let run = Run::from_command(&mut harness);
     assert!(run.reason().contains("code 3") && size(&run, "ops") == 3, "{run}");
     assert!(run.report["remarks"].to_string().contains("--seed 0 --real-time"), "{run}");
 }
@@ -282,14 +283,15 @@ for count, line in enumerate(sys.stdin):
     fs::set_permissions(dir.path().join("node.py"), fs::Permissions::from_mode(0o755)).unwrap();
     let words = "maelstrom test --json -w lin-kv --node-count 1 --bin node.py --time-limit 1 --rate 200 \
                  --concurrency 4 --nemesis kill --nemesis-interval 0.4 --seeds 0..8";
-    let run =
-        Run::of(Command::new(HARNESS).args(words.split(' ')).env("PATH", &*PYTHON_PATH).current_dir(&dir));
+    let run = Run::from_command(
+        Command::new(HARNESS).args(words.split(' ')).env("PATH", &*PYTHON_PATH).current_dir(&dir),
+    );
     run.assert_verdict("unknown");
     assert!(run.report["search"]["overwhelmed"].as_u64() > Some(4), "{run}");
 
     // The verdict must also be unknown with `--part`, and after `merge`.
     for words in [&format!("{words} --part 1/1 --out parts"), "merge --json parts"] {
-        let run = Run::of(
+        let run = Run::from_command(
             Command::new(HARNESS).args(words.split(' ')).env("PATH", &*PYTHON_PATH).current_dir(&dir),
         );
         run.assert_verdict("unknown");
@@ -304,7 +306,7 @@ fn series_whose_fault_never_took_effect_is_unknown() {
     }
     // The `loss` fault can't take effect, because the single echo node sends no messages to other nodes.
     let (dir, mut harness) = echo(":", "--nemesis loss --seeds 0..2 --junit junit.xml --summary summary.md");
-    let alone = Run::of(&mut harness);
+    let alone = Run::from_command(&mut harness);
     alone.assert_verdict("unknown");
     assert_eq!(alone.report["series"]["doubts"][0], "not tested: loss had no effect in any run");
     let page = alone.report["series"]["page"].as_str().unwrap();
@@ -314,11 +316,11 @@ fn series_whose_fault_never_took_effect_is_unknown() {
             "{file}"
         );
     }
-    Run::of(harness.args(["--part", "1/1"])).assert_verdict("unknown");
+    Run::from_command(harness.args(["--part", "1/1"])).assert_verdict("unknown");
 
     // Unlike a series, a single run is valid even if its fault had no effect, as in Maelstrom.
     let (_directory, mut single) = echo(":", "--nemesis loss --seed 0");
-    Run::of(&mut single).assert_verdict("valid");
+    Run::from_command(&mut single).assert_verdict("valid");
 }
 
 #[test]
@@ -331,7 +333,7 @@ fn number_as_the_name_of_a_node_gets_a_warning() {
     fs::write(&node, fs::read_to_string(&node).unwrap().replace("n0", "3")).unwrap();
     let words =
         "maelstrom test --json -w echo --nodes 3 --time-limit 1 --bin node.sh --nemesis partition --seed 0";
-    let run = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&dir));
+    let run = Run::from_command(Command::new(HARNESS).args(words.split(' ')).current_dir(&dir));
     run.assert_verdict("unknown");
     assert!(run.stderr.contains("use --node-count 3") && run.reason().contains("at least 2 nodes"), "{run}");
 }
@@ -343,7 +345,8 @@ fn runs_are_in_real_time_where_tracing_is_forbidden() {
     let wrapper = dir.path().join("without-ptrace");
     assert!(Command::new("cc").args([source, "-o"]).arg(&wrapper).status().unwrap().success());
 
-    let run = Run::of(Command::new(wrapper).arg(HARNESS).args(harness.get_args()).current_dir(&dir));
+    let run =
+        Run::from_command(Command::new(wrapper).arg(HARNESS).args(harness.get_args()).current_dir(&dir));
     run.assert_verdict("valid");
     assert_eq!(run.report["search"]["virtual_time"], false);
     assert_eq!(run.stderr.matches("note: runs are in real time").count(), 1, "{run}");

@@ -156,7 +156,7 @@ fn transactions(settings: &DriverSettings, job: Job<'_>, results: &mut Results) 
         let of_level = if settings.workload == Workload::TxnRwRegister
             && whole.verdict != DriverVerdict::Valid
         {
-            let registers = Registers::of(job.history, *level);
+            let registers = Registers::new(job.history, *level);
             let lenient = Job { view: &|attempt| Some(registers.view(attempt)), ..job }.by_checker(&check);
             conclude(lenient, Some(whole), results)
         } else {
@@ -176,7 +176,7 @@ struct Registers {
 }
 
 impl Registers {
-    fn of(history: &PlainHistory, level: Level) -> Registers {
+    fn new(history: &PlainHistory, level: Level) -> Registers {
         let steps = history.attempts.iter().filter_map(|attempt| attempt.op.0.value.as_array()).flatten();
         let written =
             steps.filter(|step| step[0] == "w").map(|step| (step[1].as_u64(), step[2].as_u64())).collect();

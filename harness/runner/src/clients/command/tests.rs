@@ -18,7 +18,7 @@ struct Clients {
 }
 
 impl Clients {
-    fn of(script: &str) -> Clients {
+    fn from_script(script: &str) -> Clients {
         let directory = tempfile::tempdir().unwrap();
         let launch = Launch {
             program: "sh".into(),
@@ -75,7 +75,7 @@ fn script(responses: &[&str]) -> String {
 #[tokio::test]
 async fn responses_map_to_history_outcomes() {
     let _clock = stop_clock();
-    let clients = Clients::of(&script(&[
+    let clients = Clients::from_script(&script(&[
         r#"{"type": "ok", "value": 3}"#,
         r#"{"type": "ok"}"#,
         r#"{"type": "ok", "result": false}"#,
@@ -102,7 +102,7 @@ async fn responses_map_to_history_outcomes() {
 #[tokio::test]
 async fn exit_before_any_response_aborts_the_run() {
     let _clock = stop_clock();
-    let clients = Clients::of("echo 'no such driver' >&2; exit 1");
+    let clients = Clients::from_script("echo 'no such driver' >&2; exit 1");
     let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err();
     let said = "no op got a response: it exited (exit 1); last line of its output: no such driver";
     assert_eq!(error.to_string(), said);
@@ -116,7 +116,7 @@ async fn invalid_line_is_a_program_error() {
         (r#"{"type": "maybe"}"#, "unknown variant `maybe`"),
         (r#"{"type": "ok", "value": [1]}"#, "the value of `read` must be one value"),
     ] {
-        let clients = Clients::of(&script(&[response]));
+        let clients = Clients::from_script(&script(&[response]));
         let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err().to_string();
         assert!(
             error.starts_with(r#"it responded to {"f":"read","key":"k1","value":null} with "#),
@@ -131,8 +131,10 @@ async fn invalid_line_is_a_program_error() {
 #[tokio::test]
 async fn impossible_result_is_a_violation() {
     let _clock = stop_clock();
-    let clients =
-        Clients::of(&script(&[r#"{"type": "ok", "value": [1, 2, 1]}"#, r#"{"type": "ok", "value": {}}"#]));
+    let clients = Clients::from_script(&script(&[
+        r#"{"type": "ok", "value": [1, 2, 1]}"#,
+        r#"{"type": "ok", "value": {}}"#,
+    ]));
     let mut client = clients.client();
     let mut read =
         async || open_op::perform(&mut *client, &Sets::default(), None, &set::Op::Read).await.unwrap_err();
@@ -145,7 +147,7 @@ async fn impossible_result_is_a_violation() {
 async fn op_of_a_silent_program_is_info_and_the_program_is_killed() {
     let _clock = stop_clock();
     let script = r#"echo $$ > pid; read line; echo '{"type": "ok"}'; exec sleep 600"#;
-    let clients = Clients::of(script);
+    let clients = Clients::from_script(script);
     let mut client = clients.client();
     assert_eq!(ask(&mut *client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
     let silent = Outcome::Info("client program: no response within 1s".to_owned());
@@ -159,7 +161,7 @@ async fn first_op_of_a_later_program_times_out_like_any_other() {
     let _clock = stop_clock();
     let script =
         r#"read line; echo $$ > pid; test -e seen && exec sleep 600; touch seen; echo '{"type": "ok"}'"#;
-    let clients = Clients::of(script);
+    let clients = Clients::from_script(script);
     assert_eq!(ask(&mut *clients.client(), Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
     let pid = clients.directory.path().join("pid");
     std::fs::remove_file(&pid).unwrap();
@@ -182,7 +184,7 @@ async fn first_op_of_a_later_program_times_out_like_any_other() {
 async fn startup_does_not_count_toward_op_timeout() {
     let _clock = stop_clock();
     let script = r#"echo $$ > pid; until test -e go; do sleep 0.01; done; read line; echo '{"type": "ok"}'"#;
-    let clients = Clients::of(script);
+    let clients = Clients::from_script(script);
     clients.protocol.program.note_first_response(Duration::ZERO);
     let start_slowly = async {
         while !clients.directory.path().join("pid").exists() {
@@ -199,7 +201,8 @@ async fn startup_does_not_count_toward_op_timeout() {
 #[tokio::test]
 async fn violation_that_the_program_reports_is_an_invalid_response() {
     let _clock = stop_clock();
-    let clients = Clients::of(&script(&[r#"{"type": "info", "verdict": "invalid", "error": "overdrawn"}"#]));
+    let clients =
+        Clients::from_script(&script(&[r#"{"type": "info", "verdict": "invalid", "error": "overdrawn"}"#]));
     let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err();
     assert!(matches!(&error, ClientError::InvalidResponse(what) if what.0.ends_with("overdrawn")), "{error}");
 }
@@ -209,7 +212,7 @@ async fn violation_that_the_program_reports_is_an_invalid_response() {
 async fn op_is_info_if_the_program_ends_within_a_line() {
     let _clock = stop_clock();
     let script = r#"read line; echo '{"type": "ok"}'; read line; printf '{"type": "o'"#;
-    let clients = Clients::of(script);
+    let clients = Clients::from_script(script);
     let mut client = clients.client();
     assert_eq!(ask(&mut *client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
     let ended = Outcome::Info("client program: it exited (exit 0)".to_owned());
@@ -218,7 +221,7 @@ async fn op_is_info_if_the_program_ends_within_a_line() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_program_resumes_for_its_next_op() {
-    let clients = Clients::of(r#"echo $$ > pid; while read line; do echo '{"type": "ok"}'; done"#);
+    let clients = Clients::from_script(r#"echo $$ > pid; while read line; do echo '{"type": "ok"}'; done"#);
     let Command { launch, program, .. } = &clients.protocol;
     let launch = launch(NodeId(1), &Endpoints::at(([127, 0, 0, 1], 7001).into()));
     let launch = Launch { stderr: clients.directory.path().join("clients"), ..launch };

@@ -48,7 +48,7 @@ pub(crate) struct MembershipClient {
 
 impl MembershipClient {
     /// Creates a client that tries the nodes at these addresses in order.
-    pub(crate) fn of(addresses: impl IntoIterator<Item = SocketAddr>) -> MembershipClient {
+    pub(crate) fn from_addresses(addresses: impl IntoIterator<Item = SocketAddr>) -> MembershipClient {
         let nodes = addresses.into_iter().map(channel).collect();
         MembershipClient { nodes, turn: 0, last: "no node responded".to_owned() }
     }

@@ -116,5 +116,5 @@ impl Membership for Members {
 fn membership_client(cluster: &Cluster, without: NodeId, leader: Option<NodeId>) -> MembershipClient {
     let mut others: Vec<_> = cluster.addresses().into_iter().filter(|(node, _)| *node != without).collect();
     others.sort_by_key(|(node, _)| Some(*node) != leader);
-    MembershipClient::of(others.into_iter().map(|(_, address)| address))
+    MembershipClient::from_addresses(others.into_iter().map(|(_, address)| address))
 }

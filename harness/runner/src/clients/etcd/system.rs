@@ -22,10 +22,10 @@ impl Raft {
     pub(crate) fn new() -> Raft {
         let variations = vec![
             // Short timeouts fit more elections into a run.
-            Variation::of(&[("heartbeat-interval", &["20"]), ("election-timeout", &["100"])]),
+            Variation::from_settings(&[("heartbeat-interval", &["20"]), ("election-timeout", &["100"])]),
             // Killing a process loses no writes on a real disk, so use a lossy disk, which drops unsynced
             // data. Slow syncs leave more data unsynced, but several syncs must fit in an election timeout.
-            Variation::of(&[
+            Variation::from_settings(&[
                 ("disk", &["lossy"]),
                 ("n1:sync-delay", &["0", "25"]),
                 ("n2:sync-delay", &["0", "25"]),
@@ -33,14 +33,14 @@ impl Raft {
                 // three slow disks every election could time out.
                 ("n3:sync-delay", &["0", "5"]),
             ]),
-            Variation::of(&[
+            Variation::from_settings(&[
                 ("snapshot-count", &["20", "150"]),
                 ("snapshot-catchup-entries", &["5", "20"]),
                 // Small chunks split even a small snapshot into many messages.
                 ("snapshot-piece", &["512", "262144"]),
             ]),
-            Variation::of(&[("wal-segment-size", &["4096", "65536"])]),
-            Variation::of(&[("read-lease", &["50"])]),
+            Variation::from_settings(&[("wal-segment-size", &["4096", "65536"])]),
+            Variation::from_settings(&[("read-lease", &["50"])]),
         ];
         let description = "raft-node: a replicated key-value store with the etcd v3 API";
         Raft(SystemSpec { variations, ..bundled::spec("raft", description) })

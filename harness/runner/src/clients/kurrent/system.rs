@@ -22,8 +22,11 @@ pub(crate) struct EventStore(SystemSpec);
 impl EventStore {
     pub(crate) fn new() -> EventStore {
         let variations = vec![
-            Variation::of(&[("disk", &["lossy"])]),
-            Variation::of(&[("snapshot-count", &["20", "150"]), ("event-file-size", &["4096", "65536"])]),
+            Variation::from_settings(&[("disk", &["lossy"])]),
+            Variation::from_settings(&[
+                ("snapshot-count", &["20", "150"]),
+                ("event-file-size", &["4096", "65536"]),
+            ]),
         ];
         let description = "event-store: a replicated event store with the KurrentDB client API";
         EventStore(SystemSpec {

@@ -44,7 +44,7 @@ pub async fn receive(
         if read.len() > MAX_RESPONSE_SIZE
             || (read.len() > MAX_LINE_LEN && !read[..MAX_LINE_LEN].contains(&b'\n'))
         {
-            return Err(bad(RespError::of(read)));
+            return Err(bad(RespError::from_bytes(read)));
         }
         if stream.read_buf(read).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());

@@ -34,7 +34,7 @@ pub(super) struct Style {
 
 impl Style {
     /// Chooses the style for a transaction. A step looks like `["append", "k1", 5]`.
-    pub(super) fn of(dialect: Dialect, steps: &[Value]) -> Style {
+    pub(super) fn choose(dialect: Dialect, steps: &[Value]) -> Style {
         let value =
             steps.iter().find(|step| step[0] == "append").and_then(|step| step[2].as_i64()).unwrap_or(0);
         let reads = match value % 8 {
@@ -120,7 +120,7 @@ pub(super) fn statements(
     steps: &[Value],
     stays_open: u32,
 ) -> Vec<String> {
-    let style = Style::of(dialect, steps);
+    let style = Style::choose(dialect, steps);
     let is_single = steps.len() == 1;
     let request = |sql: String| if is_single { dialect.single(level, &sql) } else { sql };
     let mut all = Vec::new();

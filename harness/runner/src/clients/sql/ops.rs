@@ -122,7 +122,7 @@ async fn transaction(
     stays_open: u32,
 ) -> OpResult {
     let mut steps = invocation.value.as_array().cloned().unwrap_or_default();
-    let style = Style::of(on.dialect, &steps);
+    let style = Style::choose(on.dialect, &steps);
     let table = &shared.tables.lists;
     if let [only] = &mut steps[..] {
         if only[0] == "append" {

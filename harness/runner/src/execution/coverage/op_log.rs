@@ -48,7 +48,7 @@ pub(crate) enum Phase {
 pub(crate) struct Reason(u64);
 
 impl Reason {
-    pub(crate) fn of(text: &str) -> Reason {
+    pub(crate) fn from_message(text: &str) -> Reason {
         let mut hasher = DefaultHasher::new();
         let mut previous = "";
         for word in text.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty()) {

@@ -27,7 +27,7 @@ fn write() -> Op {
 }
 
 fn failure(text: &str) -> LoggedOutcome {
-    LoggedOutcome::Failure(Reason::of(text))
+    LoggedOutcome::Failure(Reason::from_message(text))
 }
 
 /// Returns the failure that a [`Recording`] marks as a conflict.

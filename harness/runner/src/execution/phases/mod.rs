@@ -429,7 +429,7 @@ impl Run {
         let outlive_all_nodes = ops.outlive_all_nodes();
         let plan = self.plan.clone();
         let connect = |node, endpoints: &Endpoints| plan.system.client(node, endpoints, &plan);
-        let mut drive = Drive::of(ops, connect, recorder, cluster.endpoints());
+        let mut drive = Drive::new(ops, connect, recorder, cluster.endpoints());
         if self.plan.layout.follows_leader {
             drive.follow(observer.leader.clone());
         }
@@ -629,7 +629,7 @@ fn explain_contradiction(checks: &mut [Check], transactions: &dyn Transactions, 
     for op in &witness.ops {
         let requests = transactions.sent(op, plan);
         if !requests.is_empty() {
-            sent.push(Sent::of(witness, op, requests));
+            sent.push(Sent::new(witness, op, requests));
         }
     }
     sent

@@ -89,7 +89,7 @@ struct Current {
 }
 
 impl Current {
-    fn of(roster: Roster, running: &ExternalRoles) -> Arc<Current> {
+    fn new(roster: Roster, running: &ExternalRoles) -> Arc<Current> {
         let claims = roster.roles.iter().map(|role| (role.spec.name.clone(), Arc::default())).collect();
         Arc::new(Current { roster, claims, clients: running.clients() })
     }
@@ -106,7 +106,7 @@ impl FileDefinedSystem {
         let roster = Roster::new(&file, None, &SetValues::new(), &Lookup::default());
         let roster = roster.map_err(|why| why.of(&file.name))?;
 
-        let running = ExternalRoles::of(&file);
+        let running = ExternalRoles::from_description(&file);
 
         let launchers = Launchers::default();
         let secrets = Arc::new(Secrets::new(file.application.secrets.clone()));
@@ -119,7 +119,7 @@ impl FileDefinedSystem {
         let protocol = protocol_of(&file, &running, &launchers, &programs, &secrets, &latest_pages);
         let faults = SupportedFaults::new(&file, &roster, &running, lookup.place);
         let spec = spec::of_file(&file, source, faults, &running, &*protocol);
-        let current = Mutex::new(Current::of(roster, &running));
+        let current = Mutex::new(Current::new(roster, &running));
         Ok(FileDefinedSystem {
             file,
             is_inferred: is_compose_file(&spec.source),
@@ -403,7 +403,7 @@ impl System for FileDefinedSystem {
         let identity_check = if agree.is_none() { self.identity_check(&roster) } else { None };
 
         self.launchers.replace(launchers);
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Current::of(roster, &self.running);
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Current::new(roster, &self.running);
         Ok(Commands {
             stages,
             agree,

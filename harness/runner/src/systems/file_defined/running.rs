@@ -34,7 +34,7 @@ struct ExternalRole {
 }
 
 impl ExternalRoles {
-    pub(super) fn of(file: &Description) -> ExternalRoles {
+    pub(super) fn from_description(file: &Description) -> ExternalRoles {
         let mut roles = BTreeMap::new();
         for role in &file.roles {
             let Some(resolved) = role.running() else { continue };

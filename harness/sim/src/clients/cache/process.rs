@@ -468,7 +468,7 @@ impl SecondCore<Cluster> for CacheProcess {
             blocked: Vec::new(),
             answered: Vec::new(),
             pass: 0,
-            proposals: RandomProposals::of(random, late_proposals, window.is_some()).filter(|_| !is_calm),
+            proposals: RandomProposals::new(random, late_proposals, window.is_some()).filter(|_| !is_calm),
             situations: Situations::default(),
             keeper: keeps_values.then(|| CachingClient::new(random, shards)),
             has_left: false,

@@ -37,7 +37,7 @@ pub(super) struct RandomProposals {
 
 impl RandomProposals {
     /// Creates a proposer with probability 1/2, or always in async mode.
-    pub(super) fn of(seed: u64, are_late: bool, is_async: bool) -> Option<RandomProposals> {
+    pub(super) fn new(seed: u64, are_late: bool, is_async: bool) -> Option<RandomProposals> {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let next = Duration::from_millis(rng.random_range(PAUSE));
         (rng.random_bool(0.5) || is_async).then(|| RandomProposals {

@@ -85,7 +85,7 @@ impl Auditor<'_> {
         let Command::Txn(txn) = command else { return false };
         txn.success.iter().any(|step| {
             let Step::Put(put) = step else { return false };
-            let read = self.store.query(&Query::Range(Range::of(Keys::One(put.key.clone()))));
+            let read = self.store.query(&Query::Range(Range::from_keys(Keys::One(put.key.clone()))));
             let Ok(Answer::Range(found)) = read.result else { return false };
             found.kvs.iter().any(|before| before.lease != LeaseId::NONE && Some(before.lease) != put.lease)
         })

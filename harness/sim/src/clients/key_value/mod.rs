@@ -34,7 +34,7 @@ pub(crate) type Call = replica::Call<Query>;
 /// Translates a request into a replica call. Requests that may modify the store go through the log.
 pub(crate) fn call(request: Request) -> Call {
     match request {
-        Request::Range(keys) => Call::Read(Query::Range(Range::of(run(keys)))),
+        Request::Range(keys) => Call::Read(Query::Range(Range::from_keys(run(keys)))),
         Request::Put(change) => write(&Command::Put(put(change))),
         Request::Txn(asked) => match ReadOnly::new(txn(asked)) {
             Ok(read) => Call::Read(Query::Txn(read)),
@@ -96,7 +96,7 @@ fn put(Put { key, value }: Put) -> kv::Put {
 
 fn txn(Txn { conditions, steps }: Txn) -> kv::Txn {
     let step = |step| match step {
-        Step::Range(keys) => kv::Step::Range(Range::of(run(keys))),
+        Step::Range(keys) => kv::Step::Range(Range::from_keys(run(keys))),
         Step::Put(change) => kv::Step::Put(put(change)),
         Step::PutWith(change, lease) => {
             kv::Step::Put(kv::Put { lease: Some(LeaseId(lease.0)), ..put(change) })

@@ -147,7 +147,7 @@ impl Server {
         self.opened += 1;
         let id = StreamId(self.opened);
         let start = kv::Revision(watch.from.map_or(0, |from| from.0));
-        let mut created = kv::watch::Watch::of(run(watch.keys.clone()), start);
+        let mut created = kv::watch::Watch::from_keys(run(watch.keys.clone()), start);
         created.progress = !watch.requests_progress;
         self.watchers.create(&self.store, id, None, created).expect("a group has keys");
         let next = watch.from.unwrap_or(Revision(self.store.revision().next().0));

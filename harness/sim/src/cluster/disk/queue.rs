@@ -18,7 +18,7 @@ pub(super) enum Lane {
 }
 
 impl Lane {
-    pub(super) fn of(change: &Change) -> Lane {
+    pub(super) fn from_change(change: &Change) -> Lane {
         match change {
             Change::Edit(file, _) | Change::Sync(file) => Lane::File(*file),
             Change::Rename(..) | Change::Remove(_) | Change::SyncDir => Lane::Directory,
@@ -61,7 +61,7 @@ impl Queue {
 
     /// True if this file has a pending change.
     pub(super) fn concerns(&self, file: FileId) -> bool {
-        self.changes.iter().any(|(_, change)| Lane::of(change) == Lane::File(file))
+        self.changes.iter().any(|(_, change)| Lane::from_change(change) == Lane::File(file))
     }
 
     /// The last ticket that was issued.
@@ -100,7 +100,7 @@ impl Queue {
         } else {
             rng.random_range(WRITE)
         };
-        let busy = self.busy_until.entry(Lane::of(change)).or_insert(0);
+        let busy = self.busy_until.entry(Lane::from_change(change)).or_insert(0);
         *busy = now.max(*busy).saturating_add(takes);
         *busy
     }
@@ -112,7 +112,7 @@ impl Queue {
             self.changes
                 .iter()
                 .take_while(|(earlier, _)| **earlier < ticket)
-                .all(|(_, earlier)| Lane::of(earlier) != Lane::of(&change)),
+                .all(|(_, earlier)| Lane::from_change(earlier) != Lane::from_change(&change)),
             "the changes of one file are done in order"
         );
         Some(change)
@@ -128,7 +128,7 @@ impl Queue {
     pub(super) fn abandon(&mut self, rng: &mut impl Rng) -> Vec<Change> {
         let mut left: LiteMap<Lane, usize> = LiteMap::default();
         for (_, change) in self.changes.iter() {
-            *left.entry(Lane::of(change)).or_insert(0_usize) += 1;
+            *left.entry(Lane::from_change(change)).or_insert(0_usize) += 1;
         }
         for (_, count) in left.iter_mut() {
             *count = rng.random_range(0..=*count);
@@ -137,7 +137,7 @@ impl Queue {
         self.clear();
         let mut reached = Vec::new();
         for (_, change) in changes {
-            if let Some(more) = left.get_mut(&Lane::of(&change)).filter(|more| **more > 0) {
+            if let Some(more) = left.get_mut(&Lane::from_change(&change)).filter(|more| **more > 0) {
                 *more -= 1;
                 reached.push(change);
             }

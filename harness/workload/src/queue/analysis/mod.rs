@@ -54,7 +54,7 @@ struct Seen {
 
 impl<'a> Analysis<'a> {
     /// Analyzes one queue's `ops`, which must be in invocation order.
-    pub(super) fn of(
+    pub(super) fn analyze(
         queue: &'a Queue,
         attempts: &'a Attempts,
         mut ops: Vec<usize>,

@@ -114,7 +114,7 @@ fn random_requests_get_the_same_decisions_as_in_redis() {
     assert_eq!(node.log_in("admin").ask("ACL LOAD"), "+OK");
     let Some(redis) = start_redis(&node) else { return println!("skipped: redis-server is not installed") };
     let mut our_client = node.anonymous();
-    let mut redis_client = Client::of(redis.stream.peer_addr().unwrap());
+    let mut redis_client = Client::connect(redis.stream.peer_addr().unwrap());
 
     let mut allowed = 0;
     let mut stricter = BTreeMap::<String, usize>::new();

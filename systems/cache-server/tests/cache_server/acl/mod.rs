@@ -38,7 +38,7 @@ impl Node {
     }
 
     fn anonymous(&self) -> Client {
-        Client::of(self.running.address)
+        Client::connect(self.running.address)
     }
 
     fn log_in(&self, user: &str) -> Client {
@@ -57,7 +57,7 @@ impl Node {
 }
 
 fn log_in(address: SocketAddr, user: &str) -> Client {
-    let mut client = Client::of(address);
+    let mut client = Client::connect(address);
     assert_eq!(client.ask(&format!("AUTH {user} {user}-sesame")), "+OK", "{user}");
     client
 }

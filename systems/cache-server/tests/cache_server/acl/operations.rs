@@ -134,7 +134,7 @@ fn passwords_appear_in_no_reply_or_log() {
 #[test]
 fn ignored_password_is_logged_once() {
     let running = Running::start();
-    let mut client = Client::of(running.address);
+    let mut client = Client::connect(running.address);
     assert_eq!(client.ask("AUTH default sesame; HELLO 2 AUTH default sesame; AUTH default sesame"), "+OK");
     // Trigger another log message and wait for it, so that all earlier messages have been written.
     expect(&mut client, &[("ACL LOAD", "-ERR this server has no ACL file")]);
@@ -154,7 +154,7 @@ fn users_can_come_from_the_configuration_file() {
     expect(&mut shop, &[("GET shop:1", "$-1"), ("STRLEN other:1", ":0"), ("GET other:1", "-NOPERM")]);
 
     // As in Redis, anonymous clients keep full access unless the configuration defines the `default` user.
-    expect(&mut Client::of(running.address), &[("SET a 1", "+OK")]);
+    expect(&mut Client::connect(running.address), &[("SET a 1", "+OK")]);
     running.until_logged("can still do everything as the user `default`");
 }
 
@@ -221,7 +221,7 @@ fn cluster_moves_from_requirepass_to_users_one_node_at_a_time() {
     });
 
     // Replication streams need the peer password.
-    let mut stream = Client::of(peers[1].address());
+    let mut stream = Client::connect(peers[1].address());
     assert!(stream.send("cache/1\n").is_closed());
     new.running.until_logged("stream rejected");
 
@@ -230,7 +230,7 @@ fn cluster_moves_from_requirepass_to_users_one_node_at_a_time() {
     let mut shop = new.log_in("shop");
     expect(&mut shop, &[("GET a", "-NOPERM"), ("GET b", "-NOPERM"), ("CLUSTER FORGET n1", "-NOPERM")]);
     expect(&mut shop, &[("SUBSCRIBE __keyevent@0__:set", "*3 subscribe")]);
-    let mut old_client = Client::of(old.address);
+    let mut old_client = Client::connect(old.address);
     old_client.ask("AUTH old-sesame");
     // Publish until a message arrives, because a node drops messages for a peer that is slow to respond.
     let first_message = until("a message reaches the other node", || {

@@ -66,7 +66,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(repeats: bool, bugs: Bugs) -> Cluster {
-        let keys = TestCluster::of(1, 0).keys;
+        let keys = TestCluster::with_nodes(1, 0).keys;
         let mut cluster = Cluster {
             now: 0,
             map: Map::new(SHARDS),

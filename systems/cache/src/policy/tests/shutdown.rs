@@ -74,7 +74,7 @@ fn node_with_the_last_copy_still_serves_after_an_hour_of_handover() {
 #[test]
 fn rolling_restart_waits_for_slow_copies() {
     for nodes in 2..=5 {
-        let mut cluster = TestCluster::of(nodes, 0);
+        let mut cluster = TestCluster::with_nodes(nodes, 0);
         cluster.fill_slow_shard(800);
         for node in (1..=nodes).chain((1..=nodes).rev()) {
             cluster.only_reads = nodes == 2;
@@ -91,7 +91,7 @@ fn rolling_restart_waits_for_slow_copies() {
 #[test]
 fn cluster_stops_promptly_even_without_raft() {
     for nodes in 1..=5 {
-        let mut cluster = TestCluster::of(nodes, 0);
+        let mut cluster = TestCluster::with_nodes(nodes, 0);
         cluster.leaderless = u64::MAX;
         (1..=nodes).for_each(|node| cluster.signal(node));
         cluster.run(100);
@@ -139,7 +139,7 @@ fn nodes_can_be_stopped_one_after_another() {
 /// restart, instead of concluding that the whole cluster is stopping.
 #[test]
 fn node_waits_for_a_peer_that_is_slow_to_restart() {
-    let mut cluster = TestCluster::of(2, 0);
+    let mut cluster = TestCluster::with_nodes(2, 0);
     cluster.stop(1);
     cluster.signal(2);
     assert_eq!(cluster.wait_for_exit(2, 8_000), None);
@@ -150,7 +150,7 @@ fn node_waits_for_a_peer_that_is_slow_to_restart() {
 #[test]
 fn members_that_stop_together_copy_their_shard_to_the_other_nodes() {
     for primary_crashes in [false, true] {
-        let mut cluster = TestCluster::of(5, 0);
+        let mut cluster = TestCluster::with_nodes(5, 0);
         cluster.fill_slow_shard(400);
         (1..=3).for_each(|node| cluster.signal(node));
         if primary_crashes {
@@ -167,7 +167,7 @@ fn members_that_stop_together_copy_their_shard_to_the_other_nodes() {
 
 #[test]
 fn without_a_raft_leader_only_the_last_copy_waits() {
-    let mut cluster = TestCluster::of(5, 0);
+    let mut cluster = TestCluster::with_nodes(5, 0);
     cluster.leaderless = u64::MAX;
     cluster.processes.values_mut().for_each(|process| process.policy.set_has_leader(false));
     for node in [1, 2] {
@@ -192,7 +192,7 @@ fn own_pause_does_not_count_as_silence_of_the_peers() {
 
 #[test]
 fn long_copy_does_not_delay_the_removal_of_a_failed_member() {
-    let mut cluster = TestCluster::of(4, 0);
+    let mut cluster = TestCluster::with_nodes(4, 0);
     cluster.fill_slow_shard(400);
     cluster.processes.get_mut(&NodeId(1)).unwrap().node.copy_to(0, NodeId(4));
     cluster.run(1_000);

@@ -28,8 +28,11 @@ type Node = Replica<Store, MemoryDisk>;
 /// Returns the configuration of a single-node cluster, with a new session ID on each call.
 fn config() -> Config {
     let identity = Identity { cluster: "test".into(), name: "n1".into(), node: ALONE, members: Vec::new() };
-    let mut config =
-        Config::new(identity, Membership::of([ALONE]), SessionId(STARTS.fetch_add(1, Ordering::Relaxed)));
+    let mut config = Config::new(
+        identity,
+        Membership::from_voters([ALONE]),
+        SessionId(STARTS.fetch_add(1, Ordering::Relaxed)),
+    );
     config.log.segment_size = 2_000;
     config.log.zeros_ahead = 0;
     config.snapshots = Rule { entries: 12, ..Rule::default() };

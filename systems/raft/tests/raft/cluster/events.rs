@@ -49,7 +49,7 @@ impl Weights {
 
     /// Derives weights from a random number. Each event gets 0, 0.5, 1 or 4 times its default weight.
     /// Required events get a third instead of 0.
-    pub fn of(number: u64) -> Weights {
+    pub fn from_seed(number: u64) -> Weights {
         let mut weights = Weights::USUAL;
         for (place, weight) in weights.iter_mut().enumerate() {
             *weight = match (number >> (place * 2)) & 3 {

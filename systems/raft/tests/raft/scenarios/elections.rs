@@ -15,7 +15,7 @@ const NOW: Now = Now { mono: Mono(10_000_000_000), wall: Wall(0) };
 /// Creates n1 in a cluster of `nodes` voters. It restarted long before `NOW`, in term 2, with this vote.
 /// `log` lists the terms of its entries.
 fn node(nodes: u16, vote: Option<u16>, log: &[u64]) -> Raft {
-    let members = Membership::of((1..=nodes).map(NodeId));
+    let members = Membership::from_voters((1..=nodes).map(NodeId));
     let suffix = Suffix::new(EntryId::default(), entries(log)).unwrap();
     let log = Log::new(Checkpoint::genesis(members), suffix).unwrap();
     let hard = HardState { term: Term(2), vote: vote.map(NodeId) };

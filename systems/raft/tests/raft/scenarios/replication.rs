@@ -80,7 +80,7 @@ fn rejection_skips_a_thousand_entries() {
 
 /// Creates n1 as a follower of n2 in term 3. `log` lists the terms of its entries.
 fn follower(log: &[u64]) -> (Raft, Now) {
-    let members = Membership::of([1, 2, 3].map(NodeId));
+    let members = Membership::from_voters([1, 2, 3].map(NodeId));
     let suffix = Suffix::new(EntryId::default(), entries(log)).unwrap();
     let log = Log::new(Checkpoint::genesis(members), suffix).unwrap();
     let restored = Restored { log, ..Restored::default() };

@@ -54,14 +54,14 @@ fn messages_of_every_kind() -> Vec<Message> {
         Message::HeartbeatReply { round: 1 },
         Message::Outdated,
         Message::TimeoutNow,
-        Message::Snapshot { checkpoint: Checkpoint::genesis(Membership::of([NodeId(1)])) },
+        Message::Snapshot { checkpoint: Checkpoint::genesis(Membership::from_voters([NodeId(1)])) },
     ]
 }
 
 #[test]
 fn start_as_follower_without_leader() {
     let mut out = Output::default();
-    let restored = Restored::blank(Membership::of([1, 2, 3].map(NodeId)));
+    let restored = Restored::blank(Membership::from_voters([1, 2, 3].map(NodeId)));
     let raft = Raft::restart(Config::new(NodeId(1)), restored, raft::Now::default(), &mut out);
     assert_eq!((raft.role(), raft.leader(), raft.term()), (Role::Follower, None, Term(0)));
     assert!(out.arm.contains(&Timer::Election) && out.send_now.is_empty() && out.persist.is_empty());

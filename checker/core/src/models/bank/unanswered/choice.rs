@@ -23,7 +23,7 @@ pub(super) struct Class {
 
 impl Class {
     /// Returns the class of a transfer, or `None` if the op moves no money.
-    pub(super) fn of(op: super::Op) -> Option<Class> {
+    pub(super) fn from_op(op: super::Op) -> Option<Class> {
         let super::Op::Transfer { from, to, amount } = op else { return None };
         (from != to && amount > 0).then_some(Class {
             from: from.into(),

@@ -148,7 +148,9 @@ fn classes(
     };
     let mut members: BTreeMap<Class, Vec<u32>> = BTreeMap::new();
     for (op, span) in (0..).zip(spans).filter(|(_, span)| span.is_open()) {
-        if let Some(class) = Class::of(span.attempt.op).filter(|class| class.from.max(class.to) < accounts) {
+        if let Some(class) =
+            Class::from_op(span.attempt.op).filter(|class| class.from.max(class.to) < accounts)
+        {
             members.entry(class).or_default().push(op);
         }
     }
@@ -300,7 +302,7 @@ impl<'a> Search<'_, 'a> {
     /// Extends a node with sets of unanswered transfers that make the result of `op` possible.
     fn repair(&mut self, number: usize, op: u32, level: usize) -> Result<(), Stop> {
         let node = &self.nodes[number];
-        let Some(goal) = Goal::of(self.bank, &node.place.balances, self.span(op), &self.classes) else {
+        let Some(goal) = Goal::new(self.bank, &node.place.balances, self.span(op), &self.classes) else {
             return Ok(());
         };
         let max = if self.span(op).attempt.op == Op::Read { 1 } else { ALTERNATIVES };
@@ -356,7 +358,7 @@ enum Funds {
 
 impl Goal {
     /// Returns the goal that makes the span's result possible, or `None` if no transfers can help.
-    fn of(bank: Bank, balances: &Balances, span: &Span<'_, Op>, classes: &[Class]) -> Option<Goal> {
+    fn new(bank: Bank, balances: &Balances, span: &Span<'_, Op>, classes: &[Class]) -> Option<Goal> {
         let shown: &[i64] = if let Ret::Balances(shown) = span.ret()? { shown } else { &[] };
         let known = match balances {
             Balances::Known(known) => known.len(),

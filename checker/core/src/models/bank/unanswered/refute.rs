@@ -89,7 +89,7 @@ impl Between {
     fn new(first: Option<&Span<'_, Op>>, second: &Span<'_, Op>, spans: &[Span<'_, Op>]) -> Between {
         let mut between = Between { certain: Vec::new(), possible: BTreeMap::new() };
         for span in spans.iter().take_while(|span| span.from() < second.end()) {
-            let Some(class) = Class::of(span.attempt.op) else { continue };
+            let Some(class) = Class::from_op(span.attempt.op) else { continue };
             let is_rejected = span.end() < second.end() && span.ret() == Some(&Ret::Moved(false));
             let is_earlier = first.is_some_and(|first| span.end() < first.from());
             if is_rejected || is_earlier || span.attempt.failed() {

@@ -42,7 +42,7 @@ impl<'a> ComposeStack<'a> {
     }
 
     fn run(&self, arguments: &str) -> String {
-        let run = Run::of(&mut self.command(arguments));
+        let run = Run::from_command(&mut self.command(arguments));
         assert_eq!(run.code, Some(0), "compose {arguments}: {run}");
         run.stdout.trim().to_owned()
     }

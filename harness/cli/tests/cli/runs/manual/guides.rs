@@ -57,7 +57,7 @@ fn follow(guide: &str) {
         }
         let mut shell = Command::new("sh");
         shell.args(["-c", &example.command]).current_dir(&directory).stdin(Stdio::null());
-        let mut run = Run::of(shell.env("PATH", &search_path).env_remove("CARGO"));
+        let mut run = Run::from_command(shell.env("PATH", &search_path).env_remove("CARGO"));
         if run.is_skipped() {
             return;
         }

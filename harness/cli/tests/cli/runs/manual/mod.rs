@@ -58,7 +58,7 @@ fn run_example(example: &Example) -> Result<(), String> {
         // Shorten the run, because the default of 30 s would test nothing more.
         harness.args(["--time-limit", "12"]);
     }
-    let run = if is_single_run { decide(&mut harness) } else { Run::of(&mut harness) };
+    let run = if is_single_run { decide(&mut harness) } else { Run::from_command(&mut harness) };
     if run.is_skipped() {
         return Ok(());
     }

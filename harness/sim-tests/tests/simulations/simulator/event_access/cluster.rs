@@ -126,7 +126,7 @@ impl Cluster {
         self.starts += 1;
         let identity =
             Identity { cluster: "test".into(), name: id.to_string(), node: id, members: Vec::new() };
-        let mut config = Config::new(identity, Membership::of(NODES), SessionId(self.starts << 32));
+        let mut config = Config::new(identity, Membership::from_voters(NODES), SessionId(self.starts << 32));
         // Keep the log short, so that a restarted or isolated node must restore the user accounts from a
         // snapshot.
         config.snapshots.entries = 20;

@@ -69,7 +69,7 @@ impl Cluster {
         let id = node_id(node);
         let identity =
             Identity { cluster: "test".into(), name: id.to_string(), node: id, members: Vec::new() };
-        let members = Membership::of((0..NODES).map(node_id));
+        let members = Membership::from_voters((0..NODES).map(node_id));
         let mut config = Config::new(identity, members, SessionId(self.random.random()));
         config.bugs = self.bugs;
         // Keep the log short, so that a partitioned node must catch up from a snapshot.

@@ -131,7 +131,7 @@ impl Run {
         let user = self.cluster.random.random_range(revoked.saturating_sub(2)..=revoked);
         let caller = Caller::Token(token(user));
         let call = if self.cluster.random.random_bool(0.7) {
-            Call::Read((caller, Query::Range(Range::of(Keys::One(KEY)))))
+            Call::Read((caller, Query::Range(Range::from_keys(Keys::One(KEY)))))
         } else {
             let put =
                 Put { key: KEY, value: Some("value".into()), lease: Some(LeaseId::NONE), previous: false };
