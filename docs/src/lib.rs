@@ -8,7 +8,7 @@ mod wording;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-pub use wording::discouraged_terms;
+pub use wording::{discouraged_terms, discouraged_terms_in_name};
 
 /// The pages of the manual in the repository at `root`, sorted by path.
 pub fn pages(root: &Path) -> io::Result<Vec<PathBuf>> {

@@ -1,4 +1,4 @@
-//! Checks that comments and test names avoid discouraged terms, and that comments are no wider than code.
+//! Checks that comments avoid discouraged terms, and are no wider than code.
 //!
 //! Text in backticks is exempt, so that a comment can mention any identifier, flag or stored key.
 #![expect(clippy::unwrap_used, reason = "a test that can't continue has failed")]
@@ -9,6 +9,16 @@ use std::path::{Path, PathBuf};
 use docs::discouraged_terms;
 
 use crate::pages::root;
+
+/// Returns the paths of all Rust files in the repository.
+pub(crate) fn sources() -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for directory in ["checker", "docs", "harness", "histories", "nemesis", "systems"] {
+        collect_sources(&root().join(directory), &mut files);
+    }
+    assert!(files.iter().any(|file| file.ends_with(file!())), "the search misses files");
+    files
+}
 
 /// Adds the Rust files under `directory`, except for build output.
 fn collect_sources(directory: &Path, files: &mut Vec<PathBuf>) {
@@ -40,35 +50,20 @@ fn comment(line: &str) -> Option<&str> {
     (!is_in_string).then_some(text)
 }
 
-/// Returns the name of the test whose attribute is on the first of these lines.
-fn test_name<'a>(lines: &[&'a str]) -> Option<&'a str> {
-    let attribute = lines[0].trim_start();
-    if !attribute.starts_with("#[test]") && !attribute.starts_with("#[tokio::test") {
-        return None;
-    }
-    let (_, signature) = lines.iter().find_map(|line| line.split_once("fn "))?;
-    signature.split('(').next()
-}
-
 /// Returns the problems in a file, each with a line number. A term is reported on its comment's last line.
 fn problems(source: &str, max_width: usize) -> Vec<(usize, String)> {
     let lines: Vec<&str> = source.lines().collect();
     let mut problems = Vec::new();
     let mut prose = String::new();
     for (index, line) in lines.iter().enumerate() {
-        if let Some(name) = test_name(&lines[index..]) {
-            prose = name.replace('_', " ");
-        } else if let Some(text) = comment(line) {
-            if line.chars().count() > max_width {
-                problems.push((index + 1, format!("the comment is wider than {max_width} columns")));
-            }
-            prose.push(' ');
-            prose += text;
-            // Check a comment as a whole, because a phrase or a code block may span its lines.
-            if lines.get(index + 1).is_some_and(|next| comment(next).is_some()) {
-                continue;
-            }
-        } else {
+        let Some(text) = comment(line) else { continue };
+        if line.chars().count() > max_width {
+            problems.push((index + 1, format!("the comment is wider than {max_width} columns")));
+        }
+        prose.push(' ');
+        prose += text;
+        // Check a comment as a whole, because a phrase or a code block may span its lines.
+        if lines.get(index + 1).is_some_and(|next| comment(next).is_some()) {
             continue;
         }
         problems.extend(discouraged_terms(&prose).into_iter().map(|message| (index + 1, message)));
@@ -78,16 +73,10 @@ fn problems(source: &str, max_width: usize) -> Vec<(usize, String)> {
 }
 
 #[test]
-fn comments_and_test_names_follow_the_style() {
-    let mut files = Vec::new();
-    for directory in ["checker", "docs", "harness", "histories", "nemesis", "systems"] {
-        collect_sources(&root().join(directory), &mut files);
-    }
-    assert!(files.iter().any(|file| file.ends_with(file!())), "the search misses files");
-
+fn comments_follow_the_style() {
     let max_width = max_width();
     let mut messages = Vec::new();
-    for file in files {
+    for file in sources() {
         let source = fs::read_to_string(&file).unwrap();
         // Don't limit the line width of generated files. Their wording is still checked, because their
         // comments come from our `.proto` files.
@@ -101,12 +90,11 @@ fn comments_and_test_names_follow_the_style() {
 }
 
 #[test]
-fn problems_are_found_in_comments_and_test_names_only() {
+fn problems_are_found_in_comments_only() {
     let lines = |source| problems(source, 40).into_iter().map(|(line, _)| line).collect::<Vec<_>>();
     assert_eq!(lines("/// Stops at\n/// once.\nfn stop() {}"), [2]);
     assert_eq!(lines("open(path); // the folder\nread(); // is empty"), [2]);
     assert_eq!(lines("skip('\"'); // the folder"), [1]);
-    assert_eq!(lines("#[test]\n#[ignore]\nfn input_is_refused() {}"), [1]);
     assert_eq!(lines("// This line has more than forty characters."), [1]);
     assert_eq!(lines("/// Returns a [`Refusal`].\nfn refuse(folder: &str) { \"a // folder\" }"), [0; 0]);
 }

@@ -1,7 +1,8 @@
 //! Checks the manual's links, quoted code and wording, and that the source follows the rules for layers,
-//! comments and test binaries.
+//! comments, identifiers and test binaries.
 
 mod comments;
+mod identifiers;
 mod layers;
 mod pages;
 mod programs;
