@@ -1,7 +1,7 @@
 //! Checks that crates depend only on lower layers, and that pure crates don't depend on I/O packages.
 //! [`modules`] checks the layers inside `runner` and the CLI.
 //!
-//! The rules come from the tables in `contributing/architecture.md`, so the page cannot go out of date.
+//! The rules come from the tables in `contributing/crates.md`, so the page cannot go out of date.
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod imports;
@@ -13,7 +13,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-const ARCHITECTURE: &str = include_str!("../../contributing/architecture.md");
+const PAGE: &str = include_str!("../../contributing/crates.md");
 const TABLE_HEADER: &str = "| Layer | Crate | Directory | Pure | Also uses | Contents |";
 
 /// Packages that open sockets or start threads.
@@ -46,9 +46,9 @@ struct Row {
     also_uses: Vec<&'static str>,
 }
 
-/// Finds the table with this header in `architecture.md`, and returns the cells of each row.
+/// Finds the table with this header in `crates.md`, and returns the cells of each row.
 fn rows_below<const CELLS: usize>(header: &str) -> Vec<[&'static str; CELLS]> {
-    let from_header = ARCHITECTURE.lines().skip_while(|line| *line != header);
+    let from_header = PAGE.lines().skip_while(|line| *line != header);
     // The header and the line of dashes are not rows.
     let lines = from_header.skip(2).take_while(|line| line.starts_with('|'));
 
@@ -57,12 +57,10 @@ fn rows_below<const CELLS: usize>(header: &str) -> Vec<[&'static str; CELLS]> {
         let cells: Vec<&str> = line.trim_matches('|').split('|').map(unquote).collect();
         let cells = cells.try_into();
         rows.push(
-            cells.unwrap_or_else(|_| {
-                panic!("this row of architecture.md does not have {CELLS} cells: {line}")
-            }),
+            cells.unwrap_or_else(|_| panic!("this row of crates.md does not have {CELLS} cells: {line}")),
         );
     }
-    assert!(!rows.is_empty(), "architecture.md has no table with the header {header}");
+    assert!(!rows.is_empty(), "crates.md has no table with the header {header}");
     rows
 }
 
@@ -82,7 +80,7 @@ fn table() -> BTreeMap<&'static str, Row> {
         assert!(matches!(pure, "yes" | ""), "the cell `Pure` of {name} must be `yes` or empty");
         let also_uses = names_in(also_uses);
         let row = Row { layer: layer.parse().unwrap(), directory, is_pure: pure == "yes", also_uses };
-        assert!(rows.insert(name, row).is_none(), "architecture.md lists {name} twice");
+        assert!(rows.insert(name, row).is_none(), "crates.md lists {name} twice");
     }
     rows
 }
@@ -118,7 +116,7 @@ fn violations(dependencies: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> 
     let mut violations = Vec::new();
     for (name, needed) in dependencies {
         let Some(row) = table.get(name.as_str()) else {
-            violations.push(format!("{name} has no layer: add it to the table in architecture.md"));
+            violations.push(format!("{name} has no layer: add it to the table in crates.md"));
             continue;
         };
         for other in needed {
@@ -160,7 +158,7 @@ fn table_lists_every_crate_with_its_directory() {
 
     let listed: BTreeSet<_> = table().into_iter().map(|(name, row)| (name, row.directory)).collect();
     let differences: Vec<_> = listed.symmetric_difference(&existing).collect();
-    assert!(differences.is_empty(), "architecture.md and the workspace differ in {differences:?}");
+    assert!(differences.is_empty(), "crates.md and the workspace differ in {differences:?}");
 }
 
 #[test]

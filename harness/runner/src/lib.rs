@@ -4,7 +4,7 @@
 //! It then heals all faults, performs the final reads, and checks the history. Every system under test is a
 //! black box: the runner uses only its protocol and its processes, and links none of its code.
 //!
-//! The modules form layers, which `docs/contributing/architecture.md` lists and a test enforces. From the
+//! The modules form layers, which `docs/contributing/crates.md` lists and a test enforces. From the
 //! bottom up:
 //!
 //! * `capture` receives the output of programs and redacts it. `settings` holds the options of a run,

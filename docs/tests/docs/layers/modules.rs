@@ -9,7 +9,7 @@ use super::{names_in, rows_below};
 
 /// A crate whose modules have layers.
 struct Layered {
-    /// The header of its table in `architecture.md`.
+    /// The header of its table in `crates.md`.
     header: &'static str,
     source: &'static str,
     root: &'static str,
@@ -39,7 +39,7 @@ fn table(layered: &Layered) -> BTreeMap<&'static str, Row> {
     for [layer, modules, users, _contents] in rows_below(layered.header) {
         for name in names_in(modules) {
             let row = Row { layer: layer.parse().unwrap(), users: names_in(users) };
-            assert!(rows.insert(name, row).is_none(), "architecture.md lists the module {name} twice");
+            assert!(rows.insert(name, row).is_none(), "crates.md lists the module {name} twice");
         }
     }
     rows
@@ -56,8 +56,7 @@ fn violations(layered: &Layered, graph: &Graph) -> Vec<String> {
     let mut violations = Vec::new();
     for Import { file, from, to } in &graph.imports {
         let (Some(own), Some(theirs)) = (table.get(from.as_str()), table.get(to.as_str())) else {
-            violations
-                .push(format!("{file} imports {to}, and one of the two has no layer in architecture.md"));
+            violations.push(format!("{file} imports {to}, and one of the two has no layer in crates.md"));
             continue;
         };
         if theirs.layer >= own.layer {
