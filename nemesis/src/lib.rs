@@ -52,7 +52,7 @@ pub use schedule::chain_style::ChainStyle;
 pub use schedule::cue::{HealCue, Reaction, StartCue, Trigger};
 pub use schedule::file::BadSchedule;
 pub use schedule::moment::{Activity, Moment};
-pub use schedule::player::{Nemesis, Seen, Turn};
+pub use schedule::nemesis::{Nemesis, Seen, Turn};
 pub use schedule::random::{RandomFaults, Weights};
 pub use schedule::steering::Favorite;
 pub use schedule::{AppliedFault, End, Happening, Rhythm, Schedule, Start, Step};

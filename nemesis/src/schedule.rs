@@ -17,7 +17,7 @@ pub(crate) mod chain_style;
 pub(crate) mod cue;
 pub(crate) mod file;
 pub(crate) mod moment;
-pub(crate) mod player;
+pub(crate) mod nemesis;
 pub(crate) mod random;
 pub(crate) mod steering;
 mod step;

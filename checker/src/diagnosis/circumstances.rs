@@ -12,12 +12,12 @@ use serde_json::Value;
 
 use super::Leadership;
 use super::clock::{Clock, Period};
-use crate::draw::bands::{Fault, faults};
+use crate::draw::bands::{Band, bands};
 use crate::synopsis::as_sentence;
 
 /// The faults and leaders of one history.
 pub struct Circumstances {
-    faults: Vec<Fault>,
+    faults: Vec<Band>,
     /// The observed leaders, or `None` for an imported history.
     leadership: Option<Leadership>,
     names: Names,
@@ -32,7 +32,7 @@ impl Circumstances {
         leadership: Option<&Leadership>,
         names: &Names,
     ) -> Circumstances {
-        let mut faults = faults(&history.nemesis);
+        let mut faults = bands(&history.nemesis);
         faults.retain(|fault| !fault.awaits);
         // Remove duplicates, because other tools log each fault twice: when it is requested, and when it has
         // taken effect.
@@ -69,7 +69,7 @@ impl Circumstances {
             return Vec::new();
         }
         let begun = self.faults.iter().filter(|fault| fault.began <= period.to);
-        let (over, active): (Vec<&Fault>, Vec<&Fault>) =
+        let (over, active): (Vec<&Band>, Vec<&Band>) =
             begun.partition(|fault| fault.ended.is_some_and(|end| end < period.from));
         let previous = over.into_iter().max_by_key(|fault| fault.ended);
 
@@ -92,7 +92,7 @@ impl Circumstances {
     }
 
     /// Describes a fault and its times, for example `n1 was paused from 2.00 s to 7.00 s`.
-    fn clause(&self, fault: &Fault) -> String {
+    fn clause(&self, fault: &Band) -> String {
         let began = self.clock.time(fault.began);
         let span = match fault.healing {
             Some(end) => format!("from {began} to {}", self.clock.time(end)),

@@ -12,7 +12,7 @@ use super::anomaly::{Anomaly, Example};
 use super::clock::{Clock, Period, seconds};
 use super::evidence::Evidence;
 use super::{Circumstances, Leadership};
-use crate::draw::bands::{Fault, faults};
+use crate::draw::bands::{Band, bands};
 use crate::synopsis::Synopsis;
 
 /// The maximum number of faults listed on the `faults: …` line. The JSON output lists all of them.
@@ -162,11 +162,11 @@ impl Context {
             context.deposed = seen.is_deposed;
             context.lines.push(format!("leader: {}", seen.sentence));
         }
-        context.add_faults(faults(&evidence.history.nemesis), period, clock);
+        context.add_faults(bands(&evidence.history.nemesis), period, clock);
         context
     }
 
-    fn add_faults(&mut self, mut injected: Vec<Fault>, period: Period, clock: Clock) {
+    fn add_faults(&mut self, mut injected: Vec<Band>, period: Period, clock: Clock) {
         injected.retain(|fault| !fault.awaits);
         if injected.is_empty() {
             return;
@@ -175,7 +175,7 @@ impl Context {
         let (earlier, within): (Vec<_>, Vec<_>) =
             injected.iter().partition(|fault| fault.ended.is_some_and(|end| end < period.from));
 
-        let describe = |fault: &&Fault| {
+        let describe = |fault: &&Band| {
             let until = fault.ended.map_or_else(|| "the end".to_owned(), |end| clock.time(end));
             format!("{} ({} to {until})", fault.label, clock.time(fault.began))
         };

@@ -14,7 +14,7 @@ use rustc_hash::FxHashSet;
 use serde::Serialize;
 
 use crate::diagnosis::{Diagnosis, LOST_WRITE, MISSED_WRITE};
-use crate::draw::bands::{Fault, faults};
+use crate::draw::bands::{Band, bands};
 use crate::draw::charts::{length, start};
 use crate::draw::figures::FigureOptions;
 use crate::draw::impact::{Holds, Outage};
@@ -40,7 +40,7 @@ pub(super) struct Answers<'a> {
     pub(super) outage: Option<Outage>,
     pub(super) totals: Option<&'a Totals>,
     pub(super) holds: Holds,
-    pub(super) faults: Vec<Fault>,
+    pub(super) faults: Vec<Band>,
     pub(super) leaders: Vec<NewLeader>,
 }
 
@@ -73,7 +73,7 @@ impl<'a> Answers<'a> {
         let leaders = options.leaders.iter().filter_map(|(time, leader)| {
             Some(NewLeader { time: time.as_nanos().try_into().ok()?, node: names.node(leader) })
         });
-        let mut faults = faults(&history.nemesis);
+        let mut faults = bands(&history.nemesis);
         for fault in &mut faults {
             fault.label = with_role_names(&fault.label, names);
             fault.name = with_role_names(&fault.name, names);
@@ -233,7 +233,7 @@ impl<'a> Answers<'a> {
     /// Describes the faults that were active between `from` and `to`, such as ", during kill n1 and pause n2"
     /// or ", during 5 faults". Returns an empty string if there were none.
     fn during(&self, from: u64, to: u64) -> String {
-        let is_active = |fault: &&Fault| fault.began <= to && fault.ended.is_none_or(|end| end >= from);
+        let is_active = |fault: &&Band| fault.began <= to && fault.ended.is_none_or(|end| end >= from);
         let active = self.faults.iter().filter(|fault| !fault.awaits).filter(is_active);
         let labels: Vec<&str> = active.map(|fault| fault.label.as_str()).collect();
         match labels.len() {

@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use crate::draw::text::shortened;
 
-/// A fault, or a period in which the nemesis waited.
+/// The band that shows a fault, or a period in which the nemesis waited.
 #[derive(Serialize)]
-pub(crate) struct Fault {
+pub(crate) struct Band {
     /// The full description, such as `partition n1 | n2 n3 (hold)`.
     pub(crate) name: String,
     /// The description without the fault's parameters.
@@ -37,26 +37,26 @@ pub(crate) struct Fault {
     pub(crate) healing: Option<u64>,
 }
 
-/// Returns all faults of a history, ordered by start.
-pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
-    let drawn = fault_intervals(nemesis).into_iter().map(|band| {
-        let label = format!("{}{}", band.f, nodes_of(&band.on));
-        let name = format!("{label}{}", details_of(&band.on));
-        let until = band.to.map_or("to the end".to_owned(), |to| format!("to {to}"));
-        let error = band.error.map_or_else(String::new, |error| format!("\n{}", shortened(error, 160)));
-        Fault {
-            tip: format!("{name}\nindex {} {until}{error}", band.from),
+/// Returns the bands of a history, ordered by start.
+pub(crate) fn bands(nemesis: &[NemesisOp]) -> Vec<Band> {
+    let drawn = fault_intervals(nemesis).into_iter().map(|interval| {
+        let label = format!("{}{}", interval.f, nodes_of(&interval.on));
+        let name = format!("{label}{}", details_of(&interval.on));
+        let until = interval.to.map_or("to the end".to_owned(), |to| format!("to {to}"));
+        let error = interval.error.map_or_else(String::new, |error| format!("\n{}", shortened(error, 160)));
+        Band {
+            tip: format!("{name}\nindex {} {until}{error}", interval.from),
             label: beginning(&label, 40),
             name: shortened(&name, 60),
-            from: band.from,
-            to: band.to,
-            began: band.began,
-            ended: band.ended,
-            awaits: band.f.starts_with("await"),
-            kind: band.f.to_owned(),
-            on: band.on,
-            confirmed: band.confirmed.unwrap_or(band.began),
-            healing: band.healing,
+            from: interval.from,
+            to: interval.to,
+            began: interval.began,
+            ended: interval.ended,
+            awaits: interval.f.starts_with("await"),
+            kind: interval.f.to_owned(),
+            on: interval.on,
+            confirmed: interval.confirmed.unwrap_or(interval.began),
+            healing: interval.healing,
         }
     });
     drawn.collect()
@@ -133,7 +133,7 @@ mod tests {
     fn fault_name_includes_targets_and_parameters() {
         let shown = |f: &str, value: Value| {
             let line = NemesisOp { index: 1, time: 1, f: f.to_owned(), value, error: None };
-            let band = &faults(&[line])[0];
+            let band = &bands(&[line])[0];
             [band.name.clone(), band.label.clone()]
         };
         let cut = json!({ "blocks": [["n1"], ["n2", "n3"]], "sever": "hold" });
@@ -168,7 +168,7 @@ mod tests {
             line(6, "heal-kill", &["n1"], true),
             line(7, "kill", &["n1"], false),
         ];
-        let seen = faults(&nemesis);
+        let seen = bands(&nemesis);
         let bands: Vec<_> = seen.iter().map(|band| (band.name.as_str(), band.from, band.to)).collect();
         assert_eq!(bands, [("kill n1", 1, Some(6)), ("pause n2 n3", 3, None), ("kill n1", 7, None)]);
     }

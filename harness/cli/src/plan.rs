@@ -68,7 +68,7 @@ impl Job {
         }
         let timeouts = timeouts(&args)?;
         let lookup = self.lookup(&args);
-        let place = lookup.place;
+        let capabilities = lookup.capabilities;
         let system = find_system(args.common.system(), &lookup)?;
         let mut settings = BTreeMap::new();
         for setting in &args.settings {
@@ -94,7 +94,7 @@ impl Job {
             level.map_err(|_| CliError::usage("--expect: only one isolation level can be checked"))?;
 
         // Decide which faults to inject, and how long that takes.
-        let (mut faults, injection) = faults::resolve(case, &args, &*system, &layout, place)?;
+        let (mut faults, injection) = faults::resolve(case, &args, &*system, &layout, capabilities)?;
         let mut time_limit = faults::time_limit(&args, &faults, injection.rhythm, &*system, &layout)?;
         if self.is_trial {
             faults = Faults::default();
@@ -102,16 +102,16 @@ impl Job {
         }
 
         let workload = workload(&args, default_flags, &*system)?;
-        let load = load_options(case, &args, time_limit, place)?;
+        let load = load_options(case, &args, time_limit, capabilities)?;
         let plan = Plan {
             nodes: node_options(&args, settings)?,
             checks: check_options(case, &args, level, &*system, &workload),
             network: network_options(&args, lookup.network),
             disks: disk_options(case, &args),
-            output: self.output_options(&self.saved_case(seed, &load, place), directory),
+            output: self.output_options(&self.saved_case(seed, &load, capabilities), directory),
             system,
             layout,
-            place,
+            capabilities,
             workload,
             faults,
             seed,
@@ -142,7 +142,7 @@ impl Job {
             password: self.password.clone(),
             images: self.images.clone(),
             network: self.network.or(args.network.map(|network| network.0)),
-            place: if args.virtual_time { Capabilities::VIRTUAL_TIME } else { Capabilities::ORDINARY },
+            capabilities: if args.virtual_time { Capabilities::VIRTUAL_TIME } else { Capabilities::ORDINARY },
         }
     }
 }
@@ -195,12 +195,12 @@ fn load_options(
     case: &Case,
     args: &RunFlags,
     time_limit: Duration,
-    place: Capabilities,
+    capabilities: Capabilities,
 ) -> Result<LoadOptions, CliError> {
     let default = LoadOptions::default();
     Ok(LoadOptions {
         concurrency: Some(args.common.concurrency(MAX_CLIENTS)?),
-        rate: args.common.rate(place.default_rate().unwrap_or(default.rate))?,
+        rate: args.common.rate(capabilities.default_rate().unwrap_or(default.rate))?,
         time_limit,
         reads: args.reads.map_or(default.reads, Into::into),
         isolation: args.isolation.map_or(default.isolation, |level| level.0),

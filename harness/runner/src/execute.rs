@@ -77,7 +77,7 @@ async fn start(
         lasting_path.get_or_init(|| directory.path().to_owned());
         Ok::<_, Error>(directory)
     };
-    let is_in_machine = plan.place.has_own_machine();
+    let is_in_machine = plan.capabilities.has_own_machine();
     let directory =
         if is_in_machine { begin_in_machine(plan)? } else { create_directory(SystemTime::now())? };
     let cleanup = Cleanup::new(directory.clone(), registry::client, Arc::clone(&plan.layout.secrets));
@@ -116,7 +116,7 @@ async fn start(
         let mut case_file = plan.output.case_file.clone();
         // A run in virtual time is deterministic, so its replay makes the same retries anyway.
         if !is_in_machine && let Some(case_file) = &mut case_file {
-            outcome.ending.played.retries.save_in_case(case_file, &directory);
+            outcome.state.played.retries.save_in_case(case_file, &directory);
         }
         conclude(outcome, &output, plan, &directory, case_file.as_deref(), commands)
     };

@@ -22,10 +22,10 @@ pub(super) fn resolve(
     args: &RunFlags,
     system: &dyn System,
     layout: &Layout,
-    place: Capabilities,
+    capabilities: Capabilities,
 ) -> Result<(Faults, InjectionOptions), CliError> {
     let nemesis = with_upgrade(args, case.schedule.is_some())?;
-    let (generated, left_out) = faults(&nemesis, system, layout, place)?;
+    let (generated, left_out) = faults(&nemesis, system, layout, capabilities)?;
     let generated = generated.in_chain(args.chain);
     if args.chain.is_some() && generated.chain().is_none() {
         return Err(CliError::usage("--chain needs faults, such as --nemesis partition,kill"));
@@ -72,7 +72,7 @@ fn faults(
     list: &FaultList,
     system: &dyn System,
     layout: &Layout,
-    place: Capabilities,
+    capabilities: Capabilities,
 ) -> Result<(Faults, Vec<Kind>), CliError> {
     // Check for unsupported faults first. The system can explain why it doesn't support a fault, whereas the
     // parser would only give a generic error.
@@ -88,7 +88,7 @@ fn faults(
     let is_all = list.contains("all");
     let mut supported = if is_all { system.spec().faults.clone() } else { system.spec().allowed_faults() };
     if is_all {
-        supported.retain(|kind| place.supports(*kind));
+        supported.retain(|kind| capabilities.supports(*kind));
     }
     let mut faults = Faults::resolve(list, layout.roles(), &supported).map_err(|error| {
         let own = layout.roles().custom_faults().join(", ");

@@ -50,14 +50,14 @@ impl Job {
     }
 
     /// Returns the case to save for the run with this seed.
-    pub(crate) fn saved_case(&self, seed: u64, load: &LoadOptions, place: Capabilities) -> Case {
+    pub(crate) fn saved_case(&self, seed: u64, load: &LoadOptions, capabilities: Capabilities) -> Case {
         let mut case = self.case.clone();
         if case.flags().seed != Some(seed) {
             case = case.with_seed(seed);
         }
         // Save the rate explicitly if it is the default of a special mode such as virtual time. Otherwise, a
         // replay in real time would use a different rate.
-        if place.default_rate().is_some() && case.flags().common.rate.is_none() {
+        if capabilities.default_rate().is_some() && case.flags().common.rate.is_none() {
             case.generated.common.rate = Some(load.rate);
         }
         if self.is_trial {

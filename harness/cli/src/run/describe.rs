@@ -77,7 +77,7 @@ fn conditions(plan: &Plan) -> String {
     let disk = if plan.disks.kind == Disk::Lossy { ", lossy disks" } else { "" };
     let reads = if plan.load.reads == Reads::Local { ", local reads" } else { "" };
     let network = if plan.network.is_private() { " in a private network" } else { "" };
-    let network = if plan.place.has_own_clock() { " in virtual time" } else { network };
+    let network = if plan.capabilities.has_own_clock() { " in virtual time" } else { network };
     let level = if plan.system.protocol().isolates() {
         format!(" at {}", plan.load.isolation)
     } else {

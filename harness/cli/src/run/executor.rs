@@ -58,12 +58,12 @@ impl Executor {
 
     /// Returns the case to save for the run with this plan.
     pub(super) fn case_of(&self, plan: &Plan) -> Case {
-        self.job.saved_case(plan.seed, &plan.load, plan.place)
+        self.job.saved_case(plan.seed, &plan.load, plan.capabilities)
     }
 
     /// Executes one run.
     pub(crate) fn execute(&self, plan: &Plan, progress: Arc<dyn Progress>) -> Result<Finished, RunError> {
-        if plan.place.has_own_machine() {
+        if plan.capabilities.has_own_machine() {
             return virtual_time::execute(self, plan);
         }
         self.execute_here(plan, progress)

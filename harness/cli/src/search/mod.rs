@@ -126,7 +126,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let Some(directory) = directory else { return series.conclude_part(ended, output) };
 
     let mut attempts = real_time::Attempts::new();
-    if ended.is_ok() && mix.plan().place.has_own_clock() {
+    if ended.is_ok() && mix.plan().capabilities.has_own_clock() {
         ended = real_time::try_findings(series.totals(), &mix.plain_case(), &launcher)
             .map(|found| attempts = found);
     }
@@ -182,7 +182,7 @@ fn use_threads(given: Option<usize>, plan: &Plan) -> Result<(), CliError> {
 fn default_threads(plan: &Plan) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     // A run in virtual time never idles, so it needs a whole core.
-    let usual = if plan.place.has_own_clock() { cores } else { cores * RUNS_PER_CORE };
+    let usual = if plan.capabilities.has_own_clock() { cores } else { cores * RUNS_PER_CORE };
     usual.min(threads::MAX_THREADS)
 }
 

@@ -30,7 +30,7 @@ const MIN_TIME_WITHOUT_FAULTS: Duration = Duration::from_secs(10);
 
 /// Applies the passes that follow [`drop_faults`], as far as the run's environment supports them.
 pub(super) fn run_others(reducer: &mut Reducer<'_, Tries<'_>>, plan: &Plan) {
-    let repeats_exactly = plan.place.repeats_exactly();
+    let repeats_exactly = plan.capabilities.repeats_exactly();
     // Don't change targets or settings on an external cluster, because that could affect nodes or data that
     // the user excluded from the test.
     if !plan.layout.has_running_nodes() {

@@ -171,7 +171,7 @@ fn execute() -> Result<Response, CliError> {
     let outcome = finished.outcome;
     let has_timeout =
         outcome.findings().any(|finding| finding.is_timeout && finding.verdict() == RunVerdict::Invalid);
-    let was_overloaded = !plan.place.has_own_clock() && Sample::now().was_overloaded_since(&began);
+    let was_overloaded = !plan.capabilities.has_own_clock() && Sample::now().was_overloaded_since(&began);
     Ok(Response { ended: Ended::Outcome(Box::new(outcome)), may_be_overload: has_timeout && was_overloaded })
 }
 

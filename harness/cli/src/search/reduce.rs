@@ -200,7 +200,7 @@ pub(super) fn reduce_run(
     }
     // If a deterministic failure didn't recur, save the original case. Converting its faults to a schedule
     // changed the timing, so only the original reproduces it.
-    if reduction.ending == Ending::NotRepeated && plan.place.repeats_exactly() {
+    if reduction.ending == Ending::NotRepeated && plan.capabilities.repeats_exactly() {
         let Case { checksum, environment, .. } = Case::read(run)?;
         case = Case { checksum, environment, ..original_case };
     }
@@ -269,7 +269,7 @@ fn find_smallest(
     reduction: &mut Reduction,
 ) -> Result<Option<(Candidate, RunOutcome)>, CliError> {
     let mut progress = |candidate: &Candidate, _| faults_left.store(candidate.steps.len(), Ordering::Relaxed);
-    let first_tries = if plan.place.repeats_exactly() { FIRST_EXACT_TRIES } else { FIRST_TRIES };
+    let first_tries = if plan.capabilities.repeats_exactly() { FIRST_EXACT_TRIES } else { FIRST_TRIES };
     let deadline = Instant::now() + budget;
     let named = Narrowing { tries, original, deadline }.find(case, recorded)?;
     let budget = deadline.saturating_duration_since(Instant::now());

@@ -293,7 +293,7 @@ impl Reducible for Tries<'_> {
     type Error = CliError;
 
     fn run(&self, candidate: &Candidate) -> Result<Batch, CliError> {
-        let tries = if self.plan.place.repeats_exactly() { 1 } else { TRIES };
+        let tries = if self.plan.capabilities.repeats_exactly() { 1 } else { TRIES };
         let is_original = self.deadline.get().is_none();
         let enough = if is_original { NEEDED_FAILURES } else { self.needed.load(Ordering::Relaxed) };
         // Stop the runs at the deadline, because the reducer discards later results.
@@ -301,7 +301,7 @@ impl Reducible for Tries<'_> {
     }
 
     fn vary(&self, candidate: &mut Candidate, try_number: u64) {
-        if self.plan.place.repeats_exactly() && try_number > 0 {
+        if self.plan.capabilities.repeats_exactly() && try_number > 0 {
             let seed = candidate.base.flags().seed.unwrap_or_default();
             candidate.base = candidate.base.with_seed(seed.wrapping_add(try_number));
         }

@@ -189,7 +189,7 @@ impl RunVariations {
         postpone(&mut schedule, delay);
         // A reduced case in virtual time targets the node that was the leader with its seed. Another seed may
         // elect another node, so target the current leader in every second variation.
-        let names_leader = self.plan.place.repeats_exactly() && self.plan.layout.can_show_failover();
+        let names_leader = self.plan.capabilities.repeats_exactly() && self.plan.layout.can_show_failover();
         if names_leader && number % 2 == 1 {
             for step in &mut schedule.steps {
                 if let Some(aim) = aimed_at_leader(step, &self.plan.layout) {

@@ -1,6 +1,6 @@
 //! The result of a single run, in a form that all engines share.
 //!
-//! Every run produces an [`RunOutcome`]. A run that is not valid has at least one [`Finding`], which
+//! Every run produces a [`RunOutcome`]. A run that is not valid has at least one [`Finding`], which
 //! describes a violation or explains why the verdict is unknown. Findings from different runs are grouped by
 //! a short name, their *signature*, so a bug that appears in a hundred runs is reported once.
 

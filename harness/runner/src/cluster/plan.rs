@@ -33,7 +33,7 @@ pub struct Plan {
     /// The system's roles, nodes and timeouts with the settings of this run.
     pub layout: Layout,
     /// The capabilities of the environment that the nodes run in, such as which faults it supports.
-    pub place: Capabilities,
+    pub capabilities: Capabilities,
     /// The workload that the clients run.
     pub workload: Choice,
     /// The faults to inject, and their targets.
@@ -73,7 +73,7 @@ impl Plan {
         }
         Ok(Plan {
             layout: system.layout(nodes, &settings)?,
-            place: Capabilities::ORDINARY,
+            capabilities: Capabilities::ORDINARY,
             workload: Choice::new(system.protocol().spec().default_workload()),
             faults: Faults::default(),
             seed: 0,

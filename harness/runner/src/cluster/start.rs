@@ -51,7 +51,7 @@ impl Member {
         // If the system can't simulate clock faults itself, inject them from outside.
         let mut clock = None;
         if plan.faults.kinds().contains(&Kind::Clock) && !system.spec().reads_fault_dir() {
-            if plan.place.has_own_clock() {
+            if plan.capabilities.has_own_clock() {
                 clock = Some(ForeignClock::start_traced(node, &endpoints.faults())?);
             } else {
                 let mut roles = plan.layout.roles.as_slice().iter();
@@ -101,7 +101,7 @@ impl Cluster {
         let (cluster, stages) = Cluster::open(plan, directory, Some(cleanup)).await?;
         // Don't write to the run log in virtual time. Such a run is logged before tracing begins, so that
         // logging can't affect its determinism.
-        if plan.place.has_own_machine() {
+        if plan.capabilities.has_own_machine() {
             return cluster.run_startup(stages, directory).await;
         }
         let kind = cluster.run_kind();
@@ -166,7 +166,7 @@ impl Cluster {
             place,
             cut_from_clients: [].into(),
             closing_notes: Vec::new(),
-            mounted: MountedDisks::new(disk_settings, plan.place.has_own_machine(), plan.seed),
+            mounted: MountedDisks::new(disk_settings, plan.capabilities.has_own_machine(), plan.seed),
             members,
             probes,
             unexpected_exits: Vec::new(),

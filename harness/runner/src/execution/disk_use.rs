@@ -17,7 +17,7 @@ use itertools::Itertools as _;
 use nemesis::{Capability, Effect, Fault, Kind, NodeId, Nodes, Role, Roles};
 use report::InjectedFault;
 
-use super::outcome::Ending;
+use super::outcome::RunState;
 use super::record::{Observed, RealRun};
 use crate::cluster::disks::DiskUse;
 
@@ -51,8 +51,8 @@ impl Bypass {
 }
 
 /// Marks the disk faults that hit no data as ineffective, and removes them from the run's coverage.
-pub(crate) fn discount_bypassed_disks(ending: &mut Ending, record: &mut RealRun, roles: &Roles) {
-    let Ending { played, disk_uses, .. } = ending;
+pub(crate) fn discount_bypassed_disks(state: &mut RunState, record: &mut RealRun, roles: &Roles) {
+    let RunState { played, disk_uses, .. } = state;
     let Observed { coverage_notes, nodes_without_data, .. } = &mut record.details;
     let coverage = &mut record.coverage;
     let mut reasons = Vec::new();
@@ -113,14 +113,14 @@ mod tests {
         let role = |name, nodes| Role::new(name, nodes, &[Kind::Power], false);
         let roles = Roles::new(vec![role("db", cluster(2)), role("api", [NodeId(3)].into())], 0);
         let disk_uses = cluster(3).into_iter().zip([db, db, LOG]).collect();
-        let mut ending = Ending { disk_uses, ..Ending::default() };
+        let mut state = RunState { disk_uses, ..RunState::default() };
         let mut record = Observed::default().into_record(&raft_plan().layout, 0, report::RunVerdict::Unknown);
         for fault in faults {
             record.coverage.add_faults(fault.kind().name(), 1);
-            ending.played.faults.push(injected(fault.clone(), true, ""));
+            state.played.faults.push(injected(fault.clone(), true, ""));
         }
-        discount_bypassed_disks(&mut ending, &mut record, &roles);
-        let effects = ending.played.faults.iter().map(InjectedFault::took_effect).collect_vec();
+        discount_bypassed_disks(&mut state, &mut record, &roles);
+        let effects = state.played.faults.iter().map(InjectedFault::took_effect).collect_vec();
         let covered: u64 = record.coverage.faults().map(|(_, times)| times).sum();
         assert_eq!(covered, effects.iter().copied().map(u64::from).sum::<u64>());
         effects

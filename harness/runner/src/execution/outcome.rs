@@ -18,14 +18,14 @@ pub(crate) struct ExecutionOutcome {
     pub(crate) recorder: Arc<Recorder>,
     /// Everything that the phases have recorded. It has no verdict and no findings yet.
     pub(crate) record: RealRun,
-    pub(crate) ending: Ending,
+    pub(crate) state: RunState,
     pub(crate) checked: Checked,
 }
 
 /// The working state of the phases, from which the verdict and the findings are derived. Anything that is
 /// reported as it was observed belongs in the run's record instead.
 #[derive(Default)]
-pub(crate) struct Ending {
+pub(crate) struct RunState {
     /// The query results of each invariant over time, by name.
     pub(crate) queries: BTreeMap<String, QueryRecord>,
     /// The faults that were injected or skipped.
@@ -62,7 +62,7 @@ pub(crate) struct Ending {
     pub(crate) lasted: Duration,
 }
 
-impl Ending {
+impl RunState {
     /// True if the run lasted until its end, and no node crashed, stayed down or diverged.
     pub(super) fn has_healthy_nodes(&self, observed: &Observed) -> bool {
         let has_failure = !self.node_failures.is_empty() || self.failed_recovery.is_some();

@@ -16,7 +16,7 @@ use crate::directory::{KeptData, RealRunDirectory};
 use crate::error::Error;
 use crate::execution::final_check::Checked;
 use crate::execution::findings::Check;
-use crate::execution::outcome::{Ending, ExecutionOutcome};
+use crate::execution::outcome::{RunState, ExecutionOutcome};
 use crate::execution::play::Played;
 use crate::logs::{self, Growth};
 use crate::results::details::write_logs;
@@ -36,19 +36,19 @@ pub(crate) fn conclude(
     case_file: Option<&str>,
     commands: Commands,
 ) -> Result<RealRun, Error> {
-    let ExecutionOutcome { recorder, mut record, mut ending, checked } = outcome;
+    let ExecutionOutcome { recorder, mut record, mut state, checked } = outcome;
     let layout = &plan.layout;
     let mut history = checked.history.untyped();
     redact_errors(&mut history, layout);
     let zero = recorder.instant(Time::default());
-    record.details.logs = write_logs(directory, output, zero, &history, &ending.played, layout);
+    record.details.logs = write_logs(directory, output, zero, &history, &state.played, layout);
     let tally = recorder.tally();
 
     // Decide the verdict.
     let facts = Facts {
         plan,
         observed: &record.details,
-        ending: &ending,
+        state: &state,
         checked: &checked,
         recorder: &recorder,
         tally: &tally,
@@ -65,9 +65,9 @@ pub(crate) fn conclude(
     record.details.full_diagnosis = judgment.diagnosis;
 
     // The findings decide which faults count as tested, and which notes matter.
-    suspects::count_as_tried(&mut record, &layout.roles, &mut ending.played);
-    add_notes(&mut record, &ending, judgment.unused_doubts, layout);
-    add_faults(&mut record, ending.played);
+    suspects::count_as_tried(&mut record, &layout.roles, &mut state.played);
+    add_notes(&mut record, &state, judgment.unused_doubts, layout);
+    add_faults(&mut record, state.played);
 
     // Add the results of the checks, and the statistics.
     let mut shown = shown_assessment(&checked);
@@ -77,7 +77,7 @@ pub(crate) fn conclude(
     observed.checks = checked.checks;
     observed.invariants = checked.invariants;
     observed.violations = recorder.violations();
-    observed.figures = Figures::new(tally, observed.leaders.len() as u64, ending.lasted);
+    observed.figures = Figures::new(tally, observed.leaders.len() as u64, state.lasted);
     observed.figures.check_seconds = checked.took.as_secs_f64();
 
     // Say what the run leaves behind, and how to repeat it.
@@ -99,18 +99,18 @@ pub(crate) fn conclude(
 }
 
 /// Completes the notes and the coverage notes of a run whose verdict is known.
-fn add_notes(record: &mut RealRun, ending: &Ending, unused_doubts: Vec<String>, layout: &Layout) {
+fn add_notes(record: &mut RealRun, state: &RunState, unused_doubts: Vec<String>, layout: &Layout) {
     let Observed { notes, coverage_notes, leaders, nodes_without_service, .. } = &mut record.details;
-    coverage_notes.extend(notes_on_leaders(leaders, layout, &ending.played, !record.findings.is_empty()));
-    coverage_notes.extend(ending.shortage.clone());
+    coverage_notes.extend(notes_on_leaders(leaders, layout, &state.played, !record.findings.is_empty()));
+    coverage_notes.extend(state.shortage.clone());
     coverage_notes.extend(note_on_service(nodes_without_service));
-    coverage_notes.extend(note_on_durability(layout, &ending.played));
+    coverage_notes.extend(note_on_durability(layout, &state.played));
 
     if record.verdict != Valid {
-        notes.extend_from_slice(&ending.explanations);
+        notes.extend_from_slice(&state.explanations);
         notes.extend(layout.containers.iter().flat_map(|stack| stack.project.unclassified_mounts()));
     }
-    notes.extend_from_slice(&ending.upgrades);
+    notes.extend_from_slice(&state.upgrades);
     notes.extend(unused_doubts);
     notes.extend_from_slice(coverage_notes);
 }

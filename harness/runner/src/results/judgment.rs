@@ -23,7 +23,7 @@ use crate::cluster::plan::Plan;
 use crate::execution::doubt::{ATTEMPTS_WITHOUT_SUCCESS, Doubt, Reason};
 use crate::execution::final_check::Checked;
 use crate::execution::findings::{Check, Untested};
-use crate::execution::outcome::Ending;
+use crate::execution::outcome::RunState;
 use crate::execution::play::{untested, without_effect};
 use crate::execution::recorder::{Recorder, Tally};
 use crate::execution::required_faults::RequiredFault;
@@ -56,7 +56,7 @@ const SAFETY_CHECKERS: &[&str] = &[
 pub(super) struct Facts<'a> {
     pub(super) plan: &'a Plan,
     pub(super) observed: &'a Observed,
-    pub(super) ending: &'a Ending,
+    pub(super) state: &'a RunState,
     pub(super) checked: &'a Checked,
     pub(super) recorder: &'a Recorder,
     pub(super) tally: &'a Tally,
@@ -81,10 +81,10 @@ pub(super) struct Judgment {
 
 impl Facts<'_> {
     pub(super) fn judge(&self, history: &History<Untyped<'_>, ()>) -> Judgment {
-        let Facts { observed, ending, checked, .. } = *self;
+        let Facts { observed, state, checked, .. } = *self;
         let names = self.plan.names();
         let timeline = Timeline {
-            played: &ending.played,
+            played: &state.played,
             origin: self.recorder.instant(Time::default()),
             circumstances: Circumstances::new(history, Some(&self.observed.leadership), &names),
             names,
@@ -95,7 +95,7 @@ impl Facts<'_> {
 
         // An in-memory system may lose its data when all replicas are killed, so the checkers' violations
         // then only make the run unknown. An invalid response or a log finding still makes it invalid.
-        if let Some((exemption, _)) = &ending.played.exemption
+        if let Some((exemption, _)) = &state.played.exemption
             && let Some(first) = contradictions.first()
             && checked.is_exempt
         {
@@ -103,7 +103,7 @@ impl Facts<'_> {
             doubts.insert(0, Reason::LossAllowed.because(sentence));
             contradictions.clear();
         }
-        if let (Some(why), Some(first)) = (&ending.unconfirmed_cluster, contradictions.first()) {
+        if let (Some(why), Some(first)) = (&state.unconfirmed_cluster, contradictions.first()) {
             let sentence = format!("{why}; otherwise invalid: {}", self.reason_for(first));
             doubts.insert(0, Reason::UnconfirmedCluster.because(sentence));
             contradictions.clear();
@@ -160,7 +160,7 @@ impl Facts<'_> {
 
         // If a node is down, drop the doubts that follow from the outage, such as failed final reads. Keep
         // all other doubts, so that a user who ignores the crash still sees them.
-        if failures.iter().any(|failure| failure.signature != NO_LEADER) || ending.failed_recovery.is_some() {
+        if failures.iter().any(|failure| failure.signature != NO_LEADER) || state.failed_recovery.is_some() {
             doubts.retain(|doubt| !doubt.reason.follows_from_outage());
         }
         if self.stalled_election().is_some() {
@@ -190,7 +190,7 @@ impl Facts<'_> {
     /// Removes the violations that a suspected hang may explain. Returns the failure of the harness that
     /// makes the run unknown, if there is one.
     fn discount_own_failures(&self, findings: &mut Vec<Finding>) -> Option<&String> {
-        let Ending { own_failure, suspected_hang, .. } = self.ending;
+        let RunState { own_failure, suspected_hang, .. } = self.state;
         if own_failure.is_some() || suspected_hang.is_none() {
             return own_failure.as_ref();
         }
@@ -228,7 +228,7 @@ impl Facts<'_> {
             let diagnosis = Diagnosis::with_totals(history, &assessment, leadership, totals.as_ref());
             let diagnosis = diagnosis.expect("the check is invalid");
             if check.name == application::NAME {
-                let queries = &self.ending.queries;
+                let queries = &self.state.queries;
                 let invariants = Invariants {
                     results: invariants,
                     queries,
@@ -251,7 +251,7 @@ impl Facts<'_> {
     /// Returns the violations that were observed on the nodes rather than in the history: a failed recovery,
     /// diverged replicas, and log lines that match `output.findings`.
     fn violations_of_nodes(&self, timeline: &Timeline<'_>) -> Vec<Finding> {
-        let failed_recovery = self.ending.failed_recovery.clone().map(|failure| timeline.of_node(failure));
+        let failed_recovery = self.state.failed_recovery.clone().map(|failure| timeline.of_node(failure));
         let disagreement = self.observed.failings.disagreement.as_ref().map(|sentence| {
             timeline.placed_at(Finding::new(Kind::Invariant, "nodes differ", sentence), self.end())
         });
@@ -261,7 +261,7 @@ impl Facts<'_> {
     /// Returns findings for crashes, failed restarts and a stalled election. An outage is included only if no
     /// node failed.
     fn failures_of_nodes(&self, timeline: &Timeline<'_>) -> Vec<Finding> {
-        let Ending { node_failures, failed_recovery, .. } = self.ending;
+        let RunState { node_failures, failed_recovery, .. } = self.state;
         let Observed { outage, harness_failure, .. } = self.observed;
         // Report no node failures if one of the harness's own links or disks failed, because the system under
         // test is not to blame.
@@ -288,7 +288,7 @@ impl Facts<'_> {
 
     /// Returns the stalled election, unless a crash or a failure of the harness may explain it.
     fn stalled_election(&self) -> Option<&(Time, String)> {
-        let Ending { node_failures, failed_recovery, played, .. } = self.ending;
+        let RunState { node_failures, failed_recovery, played, .. } = self.state;
         let has_crash = node_failures.iter().any(|failure| !failure.was_exit_allowed);
         let is_explained = has_crash || failed_recovery.is_some() || self.observed.harness_failure.is_some();
         if is_explained { None } else { played.elections.stalled.as_ref() }
@@ -301,19 +301,19 @@ impl Facts<'_> {
     /// True if the fault schedule ran to completion. False if the run was interrupted or the online check
     /// found a violation, in which case faults may be missing or cut short.
     fn has_all_faults(&self) -> bool {
-        self.checked.found_online.is_none() && !self.ending.interrupted
+        self.checked.found_online.is_none() && !self.state.interrupted
     }
 
     fn untested(&self) -> Vec<Untested> {
         if !self.has_all_faults() {
             return Vec::new();
         }
-        untested(&self.plan.faults.names(), &self.ending.played)
+        untested(&self.plan.faults.names(), &self.state.played)
     }
 
     /// Returns the reasons why the run hasn't tested the requested faults.
     fn fault_doubts(&self, untested: &[Untested]) -> Vec<Doubt> {
-        let Facts { plan, ending: Ending { played, .. }, .. } = *self;
+        let Facts { plan, state: RunState { played, .. }, .. } = *self;
         if plan.faults.is_empty() {
             return Vec::new();
         }
@@ -337,10 +337,10 @@ impl Facts<'_> {
     /// Returns the reasons why the run is inconclusive even if the checkers find no violation, for example
     /// that no fault had an effect.
     fn doubts(&self, untested: &[Untested], has_contradiction: bool) -> Vec<Doubt> {
-        let Facts { plan, ending, checked, .. } = *self;
-        let mut doubts = ending.doubts.clone();
+        let Facts { plan, state, checked, .. } = *self;
+        let mut doubts = state.doubts.clone();
         if self.has_all_faults() {
-            doubts.extend(ending.played.requests.missed_step_doubt());
+            doubts.extend(state.played.requests.missed_step_doubt());
             doubts.extend(self.fault_doubts(untested));
         }
         let mut add = |reason: Reason, sentences: &mut dyn Iterator<Item = String>| {
@@ -349,16 +349,16 @@ impl Facts<'_> {
         if self.has_all_faults() {
             // Ignore the last missing failover if the run stopped waiting for it because the machine ran
             // short of memory or disk space.
-            let failovers = &ending.played.failovers;
-            let unfinished = usize::from(failovers.was_cut_short && ending.shortage.is_some());
+            let failovers = &state.played.failovers;
+            let unfinished = usize::from(failovers.was_cut_short && state.shortage.is_some());
             add(Reason::NoFailover, &mut failovers.missing.iter().dropping_back(unfinished).cloned());
-            add(Reason::ElectionCutShort, &mut ending.played.elections.cut_short.iter().cloned());
+            add(Reason::ElectionCutShort, &mut state.played.elections.cut_short.iter().cloned());
         }
         add(
             Reason::NoFailover,
             &mut self.stalled_election().into_iter().map(|(_, sentence)| sentence.clone()),
         );
-        add(Reason::HarnessFailed, &mut ending.suspected_hang.iter().cloned());
+        add(Reason::HarnessFailed, &mut state.suspected_hang.iter().cloned());
         add(Reason::OpNeverSucceeded, &mut never_acknowledged(self.tally).into_iter());
         add(
             Reason::OutputUnsearched,

@@ -225,7 +225,8 @@ pub struct ScriptedOp {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, IntoStaticStr)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Disk {
-    /// The kernel keeps unsynced writes, so a kill never exposes a missing fsync.
+    /// The kernel keeps unsynced writes, so a kill never exposes a missing fsync. Power failures still lose
+    /// them, because `cluster::disks` mounts a faulty disk for that fault.
     #[default]
     Real,
     /// Unsynced writes are lost with the process.

@@ -24,7 +24,7 @@ pub struct Lookup {
     /// The network that the nodes will run in. Outside a private network, a database needs a password.
     pub network: Option<NetworkKind>,
     /// The environment that the nodes will run in, which affects the faults that the system supports.
-    pub place: Capabilities,
+    pub capabilities: Capabilities,
 }
 
 impl Lookup {

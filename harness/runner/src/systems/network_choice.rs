@@ -57,7 +57,7 @@ fn prefers_private(plan: &Plan) -> bool {
 
 /// Returns an error message if no network supports the plan.
 pub(super) fn conflict(plan: &Plan) -> Option<String> {
-    if plan.place.has_own_network() {
+    if plan.capabilities.has_own_network() {
         return virtual_conflict(plan);
     }
     if plan.system.spec().has_running_nodes && plan.faults.needs_requests() {
@@ -78,7 +78,7 @@ fn virtual_conflict(plan: &Plan) -> Option<String> {
     let faults = &plan.faults;
     let why = if faults.needs_requests() {
         "faults at requests: they need the private network, so run without --virtual-time".to_owned()
-    } else if let Some(kind) = faults.kinds().into_iter().find(|kind| !plan.place.supports(*kind)) {
+    } else if let Some(kind) = faults.kinds().into_iter().find(|kind| !plan.capabilities.supports(*kind)) {
         let known = itertools::join(VIRTUAL_FAULTS, ", ");
         format!("the fault `{kind}`: virtual time supports only {known}")
     } else if faults.moments().any(|moment| moment.activity != Activity::Output) {
@@ -116,7 +116,7 @@ impl Plan {
     /// The choice affects how a system is [set up](super::Lookup::network), so it is an input for planning
     /// the runs that this process then executes.
     pub fn enter_network(&self) -> Result<EnteredNetwork, Error> {
-        if self.place.has_own_network() {
+        if self.capabilities.has_own_network() {
             reject_missing_program(self)?;
             // Virtual time gives nodes the same addresses as the private network.
             return Ok(EnteredNetwork { kind: Some(NetworkKind::Private), note: None });

@@ -124,7 +124,7 @@ impl Mix {
         // - the user chose its length;
         // - an upgrade must reach every node;
         // - it runs in virtual time, where the time limit isn't wall-clock time.
-        if has_fixed_length || self.is_fixed("upgrade-to") || self.plan.place.has_own_clock() {
+        if has_fixed_length || self.is_fixed("upgrade-to") || self.plan.capabilities.has_own_clock() {
             return;
         }
         let share = pace.time_limit(flags);
@@ -244,7 +244,7 @@ impl Mix {
         } else if defaults.contains_key("rate") {
             // Stay close to the system file's default rate, because the system may not handle much more.
             vec![(self.plan.load.rate, 1), (3.0 * self.plan.load.rate, 1)]
-        } else if let Some(slow) = self.plan.place.default_rate() {
+        } else if let Some(slow) = self.plan.capabilities.default_rate() {
             // Stay close to the environment's default rate. For example, ops are expensive in virtual time.
             vec![(slow, 2), (2.0 * slow, 1), (4.0 * slow, 1)]
         } else if self.plan.system.protocol().isolates() {

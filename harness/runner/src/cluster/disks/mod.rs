@@ -42,7 +42,7 @@ pub(crate) fn needs_mounts(plan: &Plan) -> Option<String> {
 /// Returns an error message if the run needs FUSE and this machine doesn't provide it.
 pub(crate) fn obstacle(plan: &Plan) -> Option<String> {
     static OF_MACHINE: OnceLock<Option<String>> = OnceLock::new();
-    if plan.place.has_own_machine() {
+    if plan.capabilities.has_own_machine() {
         return None;
     }
     let part = needs_mounts(plan)?;

@@ -1,7 +1,7 @@
-//! The environments in which the nodes of a cluster can run.
+//! The places in which the nodes of a cluster can run.
 //!
-//! An environment starts node processes, assigns their addresses and injects network faults. Each environment
-//! implements the [`Place`] trait, so the rest of the runner works the same way in all five:
+//! A place starts node processes, assigns their addresses and injects network faults. Each place implements
+//! the [`Place`] trait, so the rest of the runner works the same way in all five:
 //!
 //! - [`proxies`]: nodes run on the loopback interface, and their traffic passes through proxies.
 //! - [`private`]: nodes run in a private network, where each has its own address.
@@ -246,7 +246,7 @@ pub(super) async fn open(run: Opening<'_>) -> Result<(Box<dyn Place>, ClusterMap
 }
 
 fn choose(run: Opening<'_>) -> &'static PlaceEntry {
-    if run.plan.place.has_own_machine() {
+    if run.plan.capabilities.has_own_machine() {
         return &traced::ENTRY;
     }
     if run.plan.layout.has_containers() {

@@ -30,7 +30,7 @@ impl Run {
         let why = match shortage {
             Shortage::Space(why) => why,
             Shortage::Descriptors(why) => {
-                self.ending.own_failure = Some(why);
+                self.state.own_failure = Some(why);
                 return;
             }
         };
@@ -39,9 +39,9 @@ impl Run {
         let note =
             format!("stopped early, after {:.1} of {} s: {why}", lasted.as_secs_f64(), planned.as_secs_f64());
         if lasted < MIN_MEANINGFUL_RUN.min(planned / 2) {
-            self.ending.doubts.push(Reason::TooFewOps.because(note));
+            self.state.doubts.push(Reason::TooFewOps.because(note));
         } else {
-            self.ending.shortage = Some(note);
+            self.state.shortage = Some(note);
         }
     }
 

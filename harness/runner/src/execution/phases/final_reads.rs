@@ -49,8 +49,8 @@ impl Run {
         drive.drain(&self.cancel).await?;
         self.recover(cluster, recorder).await?;
         if let Some(FailedRecovery { failure, output }) = cluster.failed_recovery() {
-            self.ending.failed_recovery = Some(failure);
-            self.ending.explanations.extend(output);
+            self.state.failed_recovery = Some(failure);
+            self.state.explanations.extend(output);
             return Ok(());
         }
 
@@ -82,11 +82,11 @@ impl Run {
                 self.cancel.run_until_cancelled(self.plan.system.protocol().disagreement(&nodes)).await;
             self.record.details.failings.disagreement = compared.flatten();
         }
-        if let Some(why) = &self.ending.unconfirmed_cluster
+        if let Some(why) = &self.state.unconfirmed_cluster
             && let Some(difference) = self.record.details.failings.disagreement.take()
         {
             let sentence = format!("{why}; otherwise invalid: {difference}");
-            self.ending.doubts.push(Reason::UnconfirmedCluster.because(sentence));
+            self.state.doubts.push(Reason::UnconfirmedCluster.because(sentence));
         }
         self.evaluate_invariants(recorder).await
     }
@@ -99,7 +99,7 @@ impl Run {
         recorder: &Recorder,
     ) -> Result<(), Error> {
         let failing = self.cancel.run_until_cancelled(cluster.await_stable_nodes()).await;
-        self.ending
+        self.state
             .doubts
             .extend(failing.into_iter().flatten().map(|why| Reason::NodeKeepsFailing.because(why)));
 
@@ -117,7 +117,7 @@ impl Run {
         if avoids_writes {
             self.await_reads(drive, recorder).await?;
         }
-        self.ending.agreed_from = agree.then(|| recorder.next_index());
+        self.state.agreed_from = agree.then(|| recorder.next_index());
         self.cancel.run_until_cancelled(self.invariants.await_background_work(&*self.progress)).await;
         Ok(())
     }
@@ -132,8 +132,8 @@ impl Run {
     async fn evaluate_invariants(&mut self, recorder: &Recorder) -> Result<(), Error> {
         let tally = recorder.tally();
         let missing = self.plan.layout.missing_ops(&|f| tally.by_f.contains_key(f));
-        self.ending.doubts.extend(missing.into_iter().map(|sentence| Reason::TooFewOps.because(sentence)));
-        if self.ending.misses_final_reads {
+        self.state.doubts.extend(missing.into_iter().map(|sentence| Reason::TooFewOps.because(sentence)));
+        if self.state.misses_final_reads {
             return Ok(());
         }
         match self.cancel.run_until_cancelled(self.invariants.conclude(recorder, &*self.progress)).await {
@@ -160,7 +160,7 @@ impl Run {
         while let Some(Err(why)) = self.cancel.run_until_cancelled(cluster.agrees()).await {
             if Instant::now() >= deadline {
                 let sentence = format!("the command `agree` still fails after {seconds} s ({why})");
-                self.ending.doubts.push(Reason::NoAgreement.because(sentence));
+                self.state.doubts.push(Reason::NoAgreement.because(sentence));
                 return false;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -183,7 +183,7 @@ impl Run {
                 NoAgreement::Difference(what) if Instant::now() >= last_deadline => {
                     let waited = seconds * u64::from(MAX_CATCH_UP);
                     let sentence = format!("the nodes were still catching up after {waited} s: {what}");
-                    self.ending.doubts.push(Reason::NoRecovery.because(sentence));
+                    self.state.doubts.push(Reason::NoRecovery.because(sentence));
                     return false;
                 }
                 _ if Instant::now() < deadline => tokio::time::sleep(COMPARE_EVERY).await,
@@ -196,7 +196,7 @@ impl Run {
                 }
                 NoAgreement::Unreadable(node, why) => {
                     let sentence = format!("{node} could not be compared with the others: {why}");
-                    self.ending.doubts.push(Reason::NoAgreement.because(sentence));
+                    self.state.doubts.push(Reason::NoAgreement.because(sentence));
                     return false;
                 }
             }
@@ -213,9 +213,9 @@ impl Run {
         }
         drive.conclude();
         // Scale the timeout with the run's length, because a longer run has more keys to read.
-        let limit = FINAL_READS.max(self.ending.lasted / 4);
+        let limit = FINAL_READS.max(self.state.lasted / 4);
         let end = drive.run(Instant::now() + limit, &self.cancel).await?;
-        self.ending.misses_final_reads |= end != End::Done || drive.given_up() > 0;
+        self.state.misses_final_reads |= end != End::Done || drive.given_up() > 0;
         let missing = match (end, drive.given_up()) {
             (End::Done, 0) | (End::Cancelled, _) => return Ok(()),
             (End::Done, some) => format!("{some} of the final reads never got a response"),
@@ -223,7 +223,7 @@ impl Run {
         };
         let error = recorder
             .with_log(|log| log.latest_error().map(|error| format!("; the last error: {error:.200}")));
-        self.ending.doubts.push(Reason::FinalReadsMissing.because(missing + &error.unwrap_or_default()));
+        self.state.doubts.push(Reason::FinalReadsMissing.because(missing + &error.unwrap_or_default()));
         Ok(())
     }
 

@@ -60,7 +60,7 @@ use crate::execution::findings::{Check, Sent};
 use crate::execution::invariants::Evaluation;
 use crate::execution::online_check::OnlineCheck;
 use crate::execution::ops::{Ops, ops_of};
-use crate::execution::outcome::{Ending, ExecutionOutcome};
+use crate::execution::outcome::{RunState, ExecutionOutcome};
 use crate::execution::play::{Played, Player, Recovery, Retries};
 use crate::execution::progress::{Live, Phase, Progress};
 use crate::execution::record::{Observed, RealRun};
@@ -89,7 +89,7 @@ pub(crate) struct Run {
     has_stopped_early: bool,
     /// The record that the phases fill in. Its verdict is *unknown* until the run is concluded.
     record: RealRun,
-    ending: Ending,
+    state: RunState,
     invariants: Evaluation,
     cleanup: Cleanup,
 }
@@ -114,7 +114,7 @@ impl Run {
             online,
             has_stopped_early: false,
             record,
-            ending: Ending::default(),
+            state: RunState::default(),
             invariants: Evaluation::default(),
             cleanup,
         }
@@ -152,8 +152,8 @@ impl Run {
 
         // Check the history.
         self.progress.phase(Phase::Checking);
-        let exempt_from = self.ending.played.exemption.as_ref().map(|(_, from)| *from);
-        let mut checked = ops.check(self.online, exempt_from, self.ending.agreed_from);
+        let exempt_from = self.state.played.exemption.as_ref().map(|(_, from)| *from);
+        let mut checked = ops.check(self.online, exempt_from, self.state.agreed_from);
         if let Some(redeliveries) = checked.redeliveries {
             self.record.coverage.add(Fact::REDELIVERY, redeliveries);
         }
@@ -164,18 +164,18 @@ impl Run {
         let is_invalid = checked.checks.iter().any(|check| matches!(check.verdict, Verdict::Invalid { .. }));
         if !is_invalid
             && recorder.violations().is_empty()
-            && self.ending.has_healthy_nodes(&self.record.details)
+            && self.state.has_healthy_nodes(&self.record.details)
         {
-            discount_bypassed_disks(&mut self.ending, &mut self.record, &self.plan.layout.roles);
+            discount_bypassed_disks(&mut self.state, &mut self.record, &self.plan.layout.roles);
         }
 
         // Record an interruption that arrived during the cleanup or the check. Both still ran to completion,
         // but an interrupted run is never valid.
-        if self.cancel.is_cancelled() && !self.ending.interrupted {
-            self.ending.interrupted = true;
-            self.ending.doubts.push(Reason::Interrupted.because("interrupted after the final reads"));
+        if self.cancel.is_cancelled() && !self.state.interrupted {
+            self.state.interrupted = true;
+            self.state.doubts.push(Reason::Interrupted.because("interrupted after the final reads"));
         }
-        Ok(ExecutionOutcome { recorder, record: self.record, ending: self.ending, checked })
+        Ok(ExecutionOutcome { recorder, record: self.record, state: self.state, checked })
     }
 
     fn warn_of_settings(&mut self) {
@@ -256,7 +256,7 @@ impl Run {
     /// Creates what clients need, and rejects a cluster that can't be tested.
     async fn prepare(&mut self, cluster: &Cluster) -> Result<(), Error> {
         self.record_changes(cluster).await?;
-        self.ending.unconfirmed_cluster = cluster.confirm_one_cluster().await?;
+        self.state.unconfirmed_cluster = cluster.confirm_one_cluster().await?;
         let protocol = self.plan.system.protocol();
         let nodes = cluster.addresses();
         let limit = self.plan.layout.timeouts.for_setup().max(PREPARATION);
@@ -317,39 +317,39 @@ impl Run {
         self.invariants.watch(recorder);
         let mut cluster = self.work(cluster, ops, recorder, &observer).await?;
         self.invariants.stop().await?;
-        self.ending.queries = self.invariants.query_records();
+        self.state.queries = self.invariants.query_records();
         let leaders = observer.leaders.observations();
         drop(observer);
         self.record.details.leadership = leaders_over_time(&leaders, &self.plan.layout);
         self.record_coverage(&cluster, recorder, &leaders);
-        self.ending.doubts.extend(recorder.doubt().map(|why| Reason::ClientCheckFailed.because(why)));
+        self.state.doubts.extend(recorder.doubt().map(|why| Reason::ClientCheckFailed.because(why)));
 
         // Collect the cluster's failures and notes while its nodes can still be queried.
         let exits = cluster.exit_failures();
         self.record.details.failings.ended.extend(exits.iter().map(|exit| exit.finding.sentence.clone()));
-        self.ending.node_failures.extend(exits);
+        self.state.node_failures.extend(exits);
         self.record.details.failings.stuck.extend(cluster.doubts());
-        self.ending.doubts.extend(doubts_of(&cluster));
+        self.state.doubts.extend(doubts_of(&cluster));
         self.record.details.notes.extend(cluster.losses());
-        self.record.details.notes.extend(self.ending.played.maintenance.errors().into_values());
+        self.record.details.notes.extend(self.state.played.maintenance.errors().into_values());
         self.record.details.notes.extend(cluster.supervised_restarts());
-        self.ending.upgrades = cluster.upgrades(&info.versions).await;
-        self.ending.disk_uses = cluster.mounted.uses();
+        self.state.upgrades = cluster.upgrades(&info.versions).await;
+        self.state.disk_uses = cluster.mounted.uses();
         self.record.details.coverage_notes.extend(cluster.limits());
         let loses_startup_writes = self.plan.disks.loses_startup_writes;
         self.record
             .details
             .coverage_notes
             .extend(cluster.mounted.note_on_startup_files(loses_startup_writes));
-        self.ending.played.repairs = std::mem::take(&mut cluster.mounted.repairs);
-        self.ending.explanations.splice(..0, cluster.mounted.losses.iter().map(ToString::to_string));
-        self.ending.played.power_losses = std::mem::take(&mut cluster.mounted.losses);
+        self.state.played.repairs = std::mem::take(&mut cluster.mounted.repairs);
+        self.state.explanations.splice(..0, cluster.mounted.losses.iter().map(ToString::to_string));
+        self.state.played.power_losses = std::mem::take(&mut cluster.mounted.losses);
         match cluster.obstacle() {
-            Some(Obstacle::Failure(why)) => self.ending.own_failure = Some(why),
-            Some(Obstacle::SuspectedHang(why)) => self.ending.suspected_hang = Some(why),
+            Some(Obstacle::Failure(why)) => self.state.own_failure = Some(why),
+            Some(Obstacle::SuspectedHang(why)) => self.state.suspected_hang = Some(why),
             None => {}
         }
-        let failure = self.ending.own_failure.as_ref().or(self.ending.suspected_hang.as_ref()).cloned();
+        let failure = self.state.own_failure.as_ref().or(self.state.suspected_hang.as_ref()).cloned();
         let overflow = cluster.mounted.overflows().next();
         self.record.details.harness_failure = failure.or(overflow).or(cluster.breakdown());
 
@@ -378,12 +378,12 @@ impl Run {
             recorder.with_log(|log| coverage::service::nodes_without_service(log, self.login()));
         let successions = successions(leaders);
         self.record.details.leaders = successions.iter().map(|(_, change)| *change).collect();
-        let Ending { played, doubts, .. } = &mut self.ending;
+        let RunState { played, doubts, .. } = &mut self.state;
         let coverage = &mut self.record.coverage;
 
         let layout = &self.plan.layout;
         let mut supported = self.plan.system.spec().allowed_faults();
-        supported.retain(|kind| self.plan.place.supports(*kind));
+        supported.retain(|kind| self.plan.capabilities.supports(*kind));
         *coverage = recorder.with_log(|log| coverage::tried(layout, &supported, played, &successions, log));
         if self.plan.faults.sweeps_requests() {
             played.requests.add_to(coverage);
@@ -439,7 +439,7 @@ impl Run {
             return Ok(cluster);
         }
 
-        // The nemesis takes ownership of the cluster, and runs on its own thread.
+        // The player takes ownership of the cluster, and runs on its own thread.
         cluster.mounted.end_startup(self.plan.disks.loses_startup_writes);
         if self.plan.disks.loses_synced_writes {
             cluster.mounted.set_checkpoints();
@@ -478,7 +478,7 @@ impl Run {
             lack = shortage(self.directory.file("history.jsonl")) => self.note_shortage(lack, recorder),
         }
         let lasted = recorder.time().since(Time::default());
-        self.ending.lasted = lasted;
+        self.state.lasted = lasted;
 
         // Take the online check's result now. A violation that it finds later isn't what ended the run.
         let violation = self.online.found().cloned();
@@ -500,7 +500,7 @@ impl Run {
             None => nemesis.await,
         };
         let (mut cluster, played) = ended.expect("the nemesis does not panic");
-        self.ending.played = played?;
+        self.state.played = played?;
         driven?;
 
         // Record which nodes call which in the history. The checker needs this to tell whether a fault cut a
@@ -511,7 +511,7 @@ impl Run {
         }
         self.record.details.calls = calls;
         match drive.remark_on_pauses() {
-            Some(Remark::Doubt(doubt)) => self.ending.doubts.push(Reason::FaultUntested.because(doubt)),
+            Some(Remark::Doubt(doubt)) => self.state.doubts.push(Reason::FaultUntested.because(doubt)),
             Some(Remark::Note(note)) => self.record.details.coverage_notes.push(note),
             _ => {}
         }
@@ -532,14 +532,14 @@ impl Run {
     /// last reads then can't prove that a write was lost.
     fn interrupt_clients(&mut self, doubt: String, recorder: &Recorder) -> Result<(), Error> {
         self.interrupt(Reason::Interrupted.because(doubt));
-        self.ending.agreed_from = None;
+        self.state.agreed_from = None;
         recorder.nemesis(proof::INTERRUPTED, Value::Null)?;
         Ok(())
     }
 
     fn interrupt(&mut self, doubt: Doubt) {
-        self.ending.interrupted = true;
-        self.ending.doubts.push(doubt);
+        self.state.interrupted = true;
+        self.state.doubts.push(doubt);
     }
 
     /// Starts the client programs, and then starts the fault schedule's clock. Returns false if no client

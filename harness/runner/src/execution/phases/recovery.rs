@@ -69,7 +69,7 @@ impl Run {
             repaired.extend(damaged);
         };
         recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
-        let generic = self.ending.played.faults.iter().filter(|report| report.fault.kind().is_generic());
+        let generic = self.state.played.faults.iter().filter(|report| report.fault.kind().is_generic());
         let last_heal = generic.map(|report| report.heal_requested).max();
         if missing.is_empty() && self.record.details.recovery_s.is_none() {
             self.record.details.recovery_s =
@@ -83,7 +83,7 @@ impl Run {
     /// there were any.
     fn revive(&mut self, cluster: &mut Cluster, tried: &mut Nodes) -> Result<bool, Error> {
         block_in_place(|| {
-            let restarted = self.ending.played.follow_disk_faults(cluster)?;
+            let restarted = self.state.played.follow_disk_faults(cluster)?;
             Ok(cluster.revive(tried).map_err(restart_error)? || !restarted.is_empty())
         })
     }
@@ -101,7 +101,7 @@ impl Run {
 
     async fn report_missing_nodes(&mut self, cluster: &mut Cluster, missing: &[NodeId], limit: Duration) {
         let Some(first) = missing.first() else { return };
-        self.ending.explanations.extend(cluster.unfinished_recoveries(missing));
+        self.state.explanations.extend(cluster.unfinished_recoveries(missing));
         let nodes = missing.iter().join(" ");
         let rejection = cluster.probes().of(*first).rejection().await;
         let rejection = rejection.map(|why| self.plan.layout.secrets.concealed(&why));
@@ -118,18 +118,18 @@ impl Run {
         let sentence =
             format!("{nodes} did not resume serving clients after the faults were healed{why}{wait}");
         self.record.details.outage = Some(sentence.clone());
-        self.ending.doubts.push(Reason::NoRecovery.because(&sentence));
+        self.state.doubts.push(Reason::NoRecovery.because(&sentence));
         self.record.details.failings.stuck.push(sentence);
         for node in missing {
-            self.ending.node_failures.extend(cluster.hanging_restart(*node));
-            self.ending.node_failures.extend(cluster.exit_after_repair(*node));
+            self.state.node_failures.extend(cluster.hanging_restart(*node));
+            self.state.node_failures.extend(cluster.exit_after_repair(*node));
         }
     }
 
     /// How long clients keep trying after the main phase, while ops fail.
     pub(super) fn service_limit(&self) -> Duration {
         let timeouts = self.plan.layout.timeouts;
-        if self.ending.played.span().is_none() {
+        if self.state.played.span().is_none() {
             return timeouts.for_op() * TIMEOUTS_WITHOUT_FAULTS;
         }
         timeouts.for_recovery().max(timeouts.failover.unwrap_or(self.plan.faults.style().failover_wait()))
@@ -148,7 +148,7 @@ impl Run {
         let layout = self.plan.layout.clone();
         let login = self.login().map(str::to_owned);
         let requirement = Requirement {
-            healed: self.ending.played.span().map(|(_, healed)| healed),
+            healed: self.state.played.span().map(|(_, healed)| healed),
             closing: recorder.time(),
             nodes: &layout.clients,
             // Clients that follow the leader can't return to a former leader, which is now a replica.
@@ -182,7 +182,7 @@ impl Run {
                 return Ok(());
             }
             // Reset the timeout if a node was just restarted after a disk fault.
-            if !block_in_place(|| self.ending.played.follow_disk_faults(cluster))?.is_empty() {
+            if !block_in_place(|| self.state.played.follow_disk_faults(cluster))?.is_empty() {
                 began = Instant::now();
             }
             let mut gaps = recorder.with_log(|log| requirement.gaps(log));
@@ -309,7 +309,7 @@ impl Run {
                 Reason::NoRecovery
             }
         };
-        self.ending.doubts.push(reason.because(sentence));
+        self.state.doubts.push(reason.because(sentence));
     }
 }
 

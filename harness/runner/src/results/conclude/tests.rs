@@ -26,7 +26,7 @@ use crate::testing::{injected, raft_plan};
 struct Scenario {
     plan: Plan,
     record: RealRun,
-    ending: Ending,
+    state: RunState,
     checked: Checked,
     /// The stdout of n1. `patterns` is the `output` setting of its system file, as TOML.
     printed: &'static str,
@@ -36,8 +36,8 @@ struct Scenario {
 
 /// A run in which a kill took effect, and nothing went wrong.
 fn good_run() -> Scenario {
-    let mut ending = Ending::default();
-    ending.played.faults.push(injected(Fault::Kill { nodes: nemesis::cluster(1) }, true, "n1 ended"));
+    let mut state = RunState::default();
+    state.played.faults.push(injected(Fault::Kill { nodes: nemesis::cluster(1) }, true, "n1 ended"));
     let valid = Verdict::Valid { linearization: None };
     let checked = Checked {
         checks: vec![Check { name: "register".to_owned(), verdict: valid, remarks: Vec::new() }],
@@ -55,14 +55,14 @@ fn good_run() -> Scenario {
     };
     let plan = Plan { faults: vec![Kind::Kill].into(), ..raft_plan() };
     let record = Observed::default().into_record(&plan.layout, plan.seed, report::RunVerdict::Unknown);
-    Scenario { plan, record, ending, checked, printed: "", patterns: None, can_check_durability: true }
+    Scenario { plan, record, state, checked, printed: "", patterns: None, can_check_durability: true }
 }
 
 /// Applies `change` to the scenario from `good_run`, and returns the results.
 fn results_after(change: impl FnOnce(&mut Scenario)) -> RealRun {
     let mut scenario = good_run();
     change(&mut scenario);
-    let Scenario { mut plan, record, ending, checked, printed, patterns, can_check_durability } = scenario;
+    let Scenario { mut plan, record, state, checked, printed, patterns, can_check_durability } = scenario;
 
     let out = tempfile::tempdir().unwrap();
     let directory = RealRunDirectory::named(out.path(), "group", "run").unwrap();
@@ -72,7 +72,7 @@ fn results_after(change: impl FnOnce(&mut Scenario)) -> RealRun {
     let recorder = Arc::new(Recorder::new(directory.create_file("history.jsonl").unwrap()));
     plan.layout.can_check_durability = can_check_durability;
     plan.layout.output_patterns.extend(patterns.map(|patterns| (NodeId(1), parse_patterns(patterns))));
-    let outcome = ExecutionOutcome { recorder, record, ending, checked };
+    let outcome = ExecutionOutcome { recorder, record, state, checked };
     let record = conclude(outcome, &output, &plan, &directory, None, Commands::default()).unwrap();
 
     // In every scenario, the record on disk must agree with the returned record.
@@ -115,7 +115,7 @@ fn node_failure(kind: report::Kind, signature: &str) -> NodeFailure {
 }
 
 fn crash(scenario: &mut Scenario) {
-    scenario.ending.node_failures.push(node_failure(report::Kind::Crash, "crash: SIGSEGV in apply"));
+    scenario.state.node_failures.push(node_failure(report::Kind::Crash, "crash: SIGSEGV in apply"));
     scenario.record.details.failings.ended.push("the failure".to_owned());
 }
 
@@ -130,12 +130,12 @@ fn signatures(findings: &[Finding]) -> Vec<&str> {
 #[test]
 fn run_is_unknown_if_one_of_its_request_steps_never_fired() {
     let fire = |run: &mut Scenario| {
-        run.ending.played.requests.has_injected = true;
+        run.state.played.requests.has_injected = true;
     };
     assert_verdict("valid", "", fire);
     assert_verdict("unknown", "step 2", |run| {
         fire(run);
-        run.ending.played.requests.missed_steps.push("step 2".to_owned());
+        run.state.played.requests.missed_steps.push("step 2".to_owned());
     });
 }
 
@@ -143,7 +143,7 @@ fn run_is_unknown_if_one_of_its_request_steps_never_fired() {
 fn finding_after_a_flipped_bit_has_its_own_name() {
     let finding = |began, took_effect: bool| {
         let mut results = results_after(|run| {
-            let flip = &mut run.ending.played.faults[0];
+            let flip = &mut run.state.played.faults[0];
             flip.fault = Fault::BitFlip { nodes: nemesis::cluster(1) };
             flip.began = Time::seconds(began);
             if !took_effect {
@@ -164,14 +164,14 @@ fn finding_after_a_flipped_bit_has_its_own_name() {
 #[test]
 fn restored_bit_still_explains_the_failed_restart_of_its_node() {
     let results = results_after(|run| {
-        let flip = &mut run.ending.played.faults[0];
+        let flip = &mut run.state.played.faults[0];
         flip.fault = Fault::BitFlip { nodes: nemesis::cluster(1) };
         flip.began = Time::default();
         let repair = Repair { at: Instant::now(), node: NodeId(1), exit: Some("exit 2".to_owned()) };
-        run.ending.played.repairs.push(repair);
+        run.state.played.repairs.push(repair);
         let mut failure = node_failure(report::Kind::Restart, "failed restart");
         failure.finding.nodes.push("n1".to_owned());
-        run.ending.failed_recovery = Some(failure);
+        run.state.failed_recovery = Some(failure);
     });
     assert_eq!(results.findings[0].signature, "failed restart (after a flipped bit)");
 }
@@ -188,10 +188,10 @@ fn failed_restart_names_the_posix_model_only_if_its_node_lost_a_directory_change
                 lost: String::new(),
                 has_lost_directory_change,
             };
-            run.ending.played.power_losses.push(loss);
+            run.state.played.power_losses.push(loss);
             let mut failure = node_failure(report::Kind::Restart, "failed restart");
             failure.finding.nodes.push("n1".to_owned());
-            run.ending.failed_recovery = Some(failure);
+            run.state.failed_recovery = Some(failure);
         });
         let finding = results.findings.remove(0);
         let has_hint = finding.synopsis().hint.is_some_and(|hint| hint.contains("--crash-model journal"));
@@ -213,9 +213,9 @@ fn run_with_an_effective_fault_is_valid() {
 fn run_that_stopped_for_lack_of_memory_keeps_its_verdict_and_says_so() {
     let stopped_with = |missing_failovers: usize| {
         results_after(|run| {
-            run.ending.shortage = Some("stopped early".to_owned());
-            run.ending.played.failovers.missing = vec!["no failover".to_owned(); missing_failovers];
-            run.ending.played.failovers.was_cut_short = true;
+            run.state.shortage = Some("stopped early".to_owned());
+            run.state.played.failovers.missing = vec!["no failover".to_owned(); missing_failovers];
+            run.state.played.failovers.was_cut_short = true;
         })
     };
     let report = stopped_with(1);
@@ -238,10 +238,10 @@ fn each_doubt_makes_a_run_unknown_and_says_whether_it_is_suspicious() {
     };
     let doubt = || "the doubt".to_owned();
     assert_eq!(kind_of(&|run| run.checked.unproven = Some(doubt())), Inconclusive);
-    assert_eq!(kind_of(&|run| run.ending.played.elections.cut_short = Some(doubt())), Undecided);
-    assert_eq!(kind_of(&|run| run.ending.played.faults[0].effect = Some(no_effect())), Inconclusive);
-    assert_eq!(kind_of(&|run| run.ending.doubts.push(Reason::NoAgreement.because(doubt()))), Undecided);
-    assert_eq!(kind_of(&|run| run.ending.played.failovers.missing.push(doubt())), Undecided);
+    assert_eq!(kind_of(&|run| run.state.played.elections.cut_short = Some(doubt())), Undecided);
+    assert_eq!(kind_of(&|run| run.state.played.faults[0].effect = Some(no_effect())), Inconclusive);
+    assert_eq!(kind_of(&|run| run.state.doubts.push(Reason::NoAgreement.because(doubt()))), Undecided);
+    assert_eq!(kind_of(&|run| run.state.played.failovers.missing.push(doubt())), Undecided);
     assert_eq!(kind_of(&|run| run.checked.caveat = Some(doubt())), Undecided);
     assert_eq!(kind_of(&|run| run.checked.found_online = Some(doubt())), Undecided);
     assert_eq!(
@@ -271,7 +271,7 @@ fn crash_is_a_finding_but_fails_the_run_only_on_request() {
 fn stalled_election_is_a_finding_but_fails_the_run_only_on_request() {
     for (fails_on_crash, verdict) in [(false, "unknown"), (true, "invalid")] {
         let results = results_after(|run| {
-            run.ending.played.elections.stalled = Some((Time::seconds(2), "no node replaced n1".to_owned()));
+            run.state.played.elections.stalled = Some((Time::seconds(2), "no node replaced n1".to_owned()));
             run.plan.checks.fails_on_crash = fails_on_crash;
         });
         assert_eq!(results.verdict.word(), verdict);
@@ -283,7 +283,7 @@ fn stalled_election_is_a_finding_but_fails_the_run_only_on_request() {
 fn crash_explains_only_the_doubts_that_follow_from_it() {
     let results = results_after(|run| {
         crash(run);
-        run.ending.doubts =
+        run.state.doubts =
             vec![Reason::FinalReadsMissing.because("n1 is down"), Reason::ClientCheckFailed.because("-1")];
     });
     assert_eq!(signatures(&results.doubts), ["a check in the client failed"]);
@@ -294,7 +294,7 @@ fn run_with_a_kill_says_if_nothing_checks_durability() {
     let has_note = |can_check, fault| {
         let results = results_after(|run| {
             run.can_check_durability = can_check;
-            run.ending.played.faults[0].fault = fault;
+            run.state.played.faults[0].fault = fault;
         });
         results
             .details
@@ -341,9 +341,9 @@ fn run_reports_all_findings_and_each_invariant_separately() {
 #[test]
 fn run_without_an_effective_fault_is_unknown() {
     assert_verdict("unknown", "none had an effect", |run| {
-        run.ending.played.faults[0].effect = Some(no_effect());
+        run.state.played.faults[0].effect = Some(no_effect());
     });
-    assert_verdict("unknown", "too short", |run| run.ending.played.faults.clear());
+    assert_verdict("unknown", "too short", |run| run.state.played.faults.clear());
 }
 
 #[test]
@@ -352,10 +352,10 @@ fn each_named_kind_of_fault_must_take_effect() {
     assert_verdict("unknown", "the fault `pause` was never injected", |run| run.plan.faults = both().into());
     assert_verdict("unknown", "the fault `pause` had no effect (nobody noticed)", |run| {
         run.plan.faults = both().into();
-        let mut pause = run.ending.played.faults[0].clone();
+        let mut pause = run.state.played.faults[0].clone();
         pause.fault = Fault::Pause { nodes: nemesis::cluster(1) };
         pause.effect = Some(no_effect());
-        run.ending.played.faults.push(pause);
+        run.state.played.faults.push(pause);
     });
 }
 
@@ -365,7 +365,7 @@ fn each_named_target_must_be_hit() {
         run.plan.faults = vec![Kind::Partition].into();
         run.plan.injection.entries = list.parse::<nemesis::FaultList>().unwrap().entries;
         let grudge = nemesis::Grudge::Links(["n1->n2".parse().unwrap()].into());
-        run.ending.played.faults[0].fault = Fault::Partition { grudge, sever: nemesis::Sever::Hold };
+        run.state.played.faults[0].fault = Fault::Partition { grudge, sever: nemesis::Sever::Hold };
     };
     assert_verdict("valid", "", |run| cut(run, "partition:n1->n2,partition:node"));
     assert_verdict("unknown", "`partition:n1->n3` was never injected", |run| {
@@ -383,7 +383,7 @@ fn on_step_must_take_effect_even_if_a_timed_step_of_its_kind_did() {
     };
     let fire = |run: &mut Scenario, took_effect| {
         with_step(run, "on = { output = 'snapshot' }");
-        let played = &mut run.ending.played;
+        let played = &mut run.state.played;
         let kill = injected(played.faults[0].fault.clone(), took_effect, "n1 ended");
         played.faults.push(InjectedFault { began: Time::seconds(6), ..kill });
         played.injections.push(Injection { step: 1, period: Time::seconds(6)..=Time::seconds(7) });
@@ -413,7 +413,7 @@ fn optional_kind_of_fault_decides_only_if_strict() {
 #[test]
 fn findings_about_nodes_make_a_run_invalid() {
     let failure = node_failure(report::Kind::Restart, "failed restart");
-    assert_verdict("invalid", "the failure", |run| run.ending.failed_recovery = Some(failure));
+    assert_verdict("invalid", "the failure", |run| run.state.failed_recovery = Some(failure));
     assert_verdict("invalid", "they differ", |run| {
         run.record.details.failings.disagreement = Some("they differ".to_owned());
     });
@@ -422,7 +422,7 @@ fn findings_about_nodes_make_a_run_invalid() {
 #[test]
 fn crash_and_failed_restart_with_the_same_error_are_one_finding() {
     let results = results_after(|run| {
-        run.ending.node_failures = vec![
+        run.state.node_failures = vec![
             node_failure(report::Kind::Crash, "crash: exit 1: bad log"),
             node_failure(report::Kind::Crash, "crash: exit 1: no memory"),
             node_failure(report::Kind::Restart, "failed restart: exit 1: bad log"),
@@ -441,7 +441,7 @@ fn exits_of_different_nodes_are_merged_only_if_they_have_a_message() {
             crash.finding.nodes.push("n1".to_owned());
             let mut restart = node_failure(report::Kind::Restart, &format!("failed restart: {cause}"));
             restart.finding.nodes.push(node.to_owned());
-            run.ending.node_failures = vec![crash, restart];
+            run.state.node_failures = vec![crash, restart];
         });
         assert_eq!(results.findings.len(), expected, "{cause} on {node}");
     }
@@ -450,9 +450,9 @@ fn exits_of_different_nodes_are_merged_only_if_they_have_a_message() {
 #[test]
 fn node_that_stays_down_after_a_disk_fault_hides_no_stalled_election() {
     let results = results_after(|run| {
-        run.ending.played.elections.stalled = Some((Time::seconds(2), "no node replaced n1".to_owned()));
+        run.state.played.elections.stalled = Some((Time::seconds(2), "no node replaced n1".to_owned()));
         let failure = node_failure(report::Kind::Restart, "failed restart: exit 1");
-        run.ending.node_failures.push(NodeFailure { was_exit_allowed: true, ..failure });
+        run.state.node_failures.push(NodeFailure { was_exit_allowed: true, ..failure });
     });
     assert_eq!(signatures(&results.findings), ["failed restart: exit 1", "no leader was elected"]);
 }
@@ -495,7 +495,7 @@ fn logged_line_decides_only_if_it_is_a_finding() {
     assert_verdict("invalid", "page 7 is torn", |run| {
         log(run, finding);
         contradict(run);
-        run.ending.played.exemption = Some(("all copies were killed".to_owned(), 5));
+        run.state.played.exemption = Some(("all copies were killed".to_owned(), 5));
         run.checked.is_exempt = true;
     });
 }
@@ -504,7 +504,7 @@ fn logged_line_decides_only_if_it_is_a_finding() {
 fn loss_is_allowed_only_after_all_copies_were_killed() {
     let with_exemption = |run: &mut Scenario, is_exempt| {
         contradict(run);
-        run.ending.played.exemption = Some(("all copies were killed".to_owned(), 5));
+        run.state.played.exemption = Some(("all copies were killed".to_owned(), 5));
         run.checked.is_exempt = is_exempt;
     };
     assert_verdict("unknown", "all copies were killed; otherwise invalid", |run| with_exemption(run, true));
@@ -515,14 +515,14 @@ fn loss_is_allowed_only_after_all_copies_were_killed() {
 fn nothing_is_a_finding_after_our_disk_has_failed() {
     assert_verdict("unknown", "the mount is gone", |run| {
         contradict(run);
-        run.ending.own_failure = Some("the mount is gone".to_owned());
+        run.state.own_failure = Some("the mount is gone".to_owned());
     });
 }
 
 #[test]
 fn suspected_hang_hides_only_what_it_may_explain() {
     let hang = |run: &mut Scenario| {
-        run.ending.suspected_hang = Some("n2 stopped responding".to_owned());
+        run.state.suspected_hang = Some("n2 stopped responding".to_owned());
         run.record.details.failings.disagreement = Some("they differ".to_owned());
     };
     assert_verdict("unknown", "n2 stopped responding", hang);
@@ -554,7 +554,7 @@ fn fault_that_a_finding_names_counts_as_tried() {
     let forced_restart = |scenario: &mut Scenario| {
         scenario.plan.faults = vec![Kind::Restart].into();
         scenario.record.coverage.add_faults("restart", 0);
-        let restart = &mut scenario.ending.played.faults[0];
+        let restart = &mut scenario.state.played.faults[0];
         restart.fault = Fault::Restart { nodes: nemesis::cluster(1) };
         restart.began = Time::default();
         restart.effect = Some(Effect::NotObserved("it had to be killed".to_owned()));
@@ -586,7 +586,7 @@ fn violate_invariant(run: &mut Scenario, query: QueryRecord) {
     run.checked.history =
         Box::new(history::Reader::<_, application::Call>::new(text.as_bytes()).read_all().unwrap());
     run.checked.invariants = vec![violation];
-    run.ending.queries.insert("in stock".to_owned(), query);
+    run.state.queries.insert("in stock".to_owned(), query);
 }
 
 #[test]
@@ -630,11 +630,11 @@ fn failed_restart_names_the_data_that_its_node_has_lost() {
             lost: lost.to_owned(),
             has_lost_directory_change: false,
         };
-        run.ending.played.power_losses =
+        run.state.played.power_losses =
             vec![loss(1, "bytes 0 to 9 of nodes.conf"), loss(2, "bytes 0 to 5 of log")];
         let mut failure = node_failure(report::Kind::Restart, "failed restart: no ID");
         failure.finding.nodes.push("n1".to_owned());
-        run.ending.failed_recovery = Some(failure);
+        run.state.failed_recovery = Some(failure);
     });
     assert_eq!(
         results.findings[0].synopsis().sentences.last().unwrap(),

@@ -29,7 +29,7 @@ pub(super) fn plan(system: &FileDefinedSystem, roster: &Roster, plan: &Plan) -> 
     }
     let checked = references(system, roster).and_then(|()| programs(system, roster, plan));
     checked.map_err(|why| why.of(&system.file.name))?;
-    if plan.faults.kinds().contains(&Kind::Clock) && !plan.place.has_own_clock() {
+    if plan.faults.kinds().contains(&Kind::Clock) && !plan.capabilities.has_own_clock() {
         clocks(roster)?;
     }
     for role in roster.roles.iter().filter(|role| role.system.is_some()) {

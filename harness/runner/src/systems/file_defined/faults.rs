@@ -27,13 +27,13 @@ impl SupportedFaults {
         file: &Description,
         roster: &Roster,
         running: &ExternalRoles,
-        place: Capabilities,
+        capabilities: Capabilities,
     ) -> SupportedFaults {
         // Include the faults of roles that are disabled by default, because an option may enable these roles.
         let of_file = file.roles.iter().flat_map(|role| role.faults.iter().flatten());
         let mut by_default =
             roster.roles.iter().flat_map(Role::faults).chain(of_file).copied().unique().collect_vec();
-        let no_clock = if place.has_own_clock() { None } else { check::clock_obstacle(roster) };
+        let no_clock = if capabilities.has_own_clock() { None } else { check::clock_obstacle(roster) };
         if check::clock_is_only_by_name(roster) {
             by_default.retain(|kind| *kind != Kind::Clock);
         }

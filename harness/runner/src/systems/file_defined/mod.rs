@@ -117,7 +117,7 @@ impl FileDefinedSystem {
         let programs = Programs::new(secrets::capture(&file, &secrets));
         let latest_pages = LatestPages::default();
         let protocol = protocol_of(&file, &running, &launchers, &programs, &secrets, &latest_pages);
-        let faults = SupportedFaults::new(&file, &roster, &running, lookup.place);
+        let faults = SupportedFaults::new(&file, &roster, &running, lookup.capabilities);
         let spec = spec::of_file(&file, source, faults, &running, &*protocol);
         let current = Mutex::new(Current::new(roster, &running));
         Ok(FileDefinedSystem {

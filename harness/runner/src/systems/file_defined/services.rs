@@ -79,7 +79,7 @@ pub(super) fn check(roster: &Roster, plan: &Plan) -> Result<(), Error> {
     const IN_FILE: &str = "the Compose file decides what the nodes run; change it, or add an override file";
     let mut nodes = roster.roles.iter().flat_map(|role| &role.nodes);
     let flags = [
-        ("--virtual-time", plan.place.has_own_machine(), "the tracer must start the nodes itself"),
+        ("--virtual-time", plan.capabilities.has_own_machine(), "the tracer must start the nodes itself"),
         ("--disk faulty", plan.disks.always_mounts, NO_DISK),
         ("--bin", roster.roles.iter().any(|role| role.program.is_some()), IN_FILE),
         ("--upgrade-to", plan.nodes.upgrade_to.is_some(), IN_FILE),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
-use super::{Applied, Due, DueEnd, Nemesis, Planned, Seen};
+use super::{BegunStep, Due, DueEnd, Nemesis, Planned, Seen};
 use crate::traps::Origin;
 use crate::{
     Aim, End, Fault, Moment, NodeFault, Nodes, RequestFault, RequestHit, Span, Start, Step, Time, Wait,
@@ -40,7 +40,7 @@ impl Nemesis {
             DueEnd::Until(until) => until,
             DueEnd::Lasting(lasting) => now.after(lasting).min(self.horizon),
         };
-        let applied = Applied {
+        let applied = BegunStep {
             at: now,
             until,
             fault: fault.clone(),
@@ -85,7 +85,7 @@ impl Nemesis {
 
     /// Returns the step that replays `done`, or `None` if no request triggered that fault. The step has a
     /// duration instead of an end time, because the request may come later in a replay.
-    pub(super) fn request_step_to_repeat(&self, done: &Applied) -> Option<Step> {
+    pub(super) fn request_step_to_repeat(&self, done: &BegunStep) -> Option<Step> {
         let step = &self.steps[done.step].step;
         step.request_fault()?;
         let (since, moment) = done.waited.clone()?;

@@ -1,6 +1,6 @@
 //! Plays a schedule: decides what to do next, from the time and the observed state of the cluster.
 //!
-//! The runner polls the player every few milliseconds, and the simulator polls it at each step of virtual
+//! The runner polls the nemesis every few milliseconds, and the simulator polls it at each step of virtual
 //! time. Each fault is recorded with its actual nodes and times, so that [`Nemesis::replay`] can return a
 //! schedule that repeats the run.
 //!
@@ -111,7 +111,7 @@ pub struct Nemesis {
     /// change, it counts from here.
     baseline: Option<u64>,
     /// All faults injected so far, in order.
-    applied: Vec<Applied>,
+    applied: Vec<BegunStep>,
     /// Indexes into `applied` of the unhealed faults, oldest first. Their `until` is the planned heal time.
     active: Vec<usize>,
     /// Maps each resource that an active fault has claimed to the fault's index in `applied`.
@@ -150,9 +150,9 @@ impl Planned {
     }
 }
 
-/// A fault that has begun.
+/// A step whose fault has been injected.
 #[derive(Clone, Debug)]
-struct Applied {
+struct BegunStep {
     at: Time,
     until: Time,
     fault: Fault,

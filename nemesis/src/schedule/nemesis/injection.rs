@@ -6,7 +6,7 @@ use itertools::Itertools as _;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
-use super::{Applied, DueEnd, Nemesis, Obstacle, Seen, State, Turn, Watch};
+use super::{BegunStep, DueEnd, Nemesis, Obstacle, Seen, State, Turn, Watch};
 use crate::aim::Aim;
 use crate::aim::shape::Impossible;
 use crate::fault::Fault;
@@ -109,7 +109,7 @@ impl Nemesis {
         }
 
         let step = due.index;
-        self.activate(Applied {
+        self.activate(BegunStep {
             at,
             until,
             fault,
@@ -122,7 +122,7 @@ impl Nemesis {
         });
     }
 
-    pub(super) fn activate(&mut self, applied: Applied) {
+    pub(super) fn activate(&mut self, applied: BegunStep) {
         let index = self.applied.len();
         self.active.push(index);
         self.claimed.extend(applied.fault.claims().into_iter().map(|claim| (claim, index)));
