@@ -94,7 +94,7 @@ impl AnomalyReport {
             anomaly: anomaly.name.map(str::to_owned),
             former_name: anomaly.name.and_then(|name| evidence.former_name(name)),
             detail,
-            is_cycle: isolation.is_some_and(|isolation| !isolation.cycles.is_empty()),
+            is_cycle: isolation.is_some_and(|isolation| isolation.is_cycle),
             synopsis,
             witness: account.ops,
             omitted_ops: account.omitted,

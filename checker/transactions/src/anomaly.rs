@@ -144,6 +144,21 @@ impl Kind {
         }
     }
 
+    /// True if the anomaly is defined as a cycle of dependencies.
+    pub(crate) fn is_cycle(self) -> bool {
+        matches!(
+            self,
+            Kind::G0
+                | Kind::G1c
+                | Kind::GSingle
+                | Kind::GNonadjacent
+                | Kind::GSi
+                | Kind::G2Item
+                | Kind::Process(_)
+                | Kind::RealTime(_)
+        )
+    }
+
     /// True if a read that misses a committed write can cause this kind of anomaly.
     pub(crate) fn can_follow_from_missed_write(self) -> bool {
         !matches!(

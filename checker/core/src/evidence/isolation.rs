@@ -17,7 +17,10 @@ pub struct IsolationAnomaly {
     pub label: String,
     /// The isolation level that was checked, such as `serializable`.
     pub level: Option<String>,
-    /// The cycle, or one cycle for each case of a proof by cases. Empty if the anomaly is not a cycle.
+    /// True if this kind of anomaly is defined as a cycle of dependencies, as `G-single` is. A lost update is
+    /// not, although it is drawn as one.
+    pub is_cycle: bool,
+    /// The cycle to draw, if any, or one cycle for each case of a proof by cases.
     pub cycles: Vec<Vec<Dependency>>,
     /// For a proof by cases, the statement that one of the cases must hold. Each case assumes the first
     /// dependency of its cycle.

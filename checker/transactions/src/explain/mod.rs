@@ -37,6 +37,7 @@ pub(crate) fn evidence(
     let data = IsolationAnomaly {
         label: anomaly.kind.name().to_owned(),
         level: Some(level.to_string()),
+        is_cycle: anomaly.kind.is_cycle(),
         cycles: names.cycles,
         premise: names.premise,
         can_follow_from_missed_write: anomaly.kind.can_follow_from_missed_write(),

@@ -62,6 +62,22 @@ fn anomaly_keeps_its_label_if_the_level_allows_stale_reads() {
 }
 
 #[test]
+fn write_skew_is_a_cycle_but_a_lost_update_is_not() {
+    let is_cycle = |name: &str, transactions: &[&str]| {
+        let history = serial(transactions);
+        let assessment = Check::new(Isolation::Serializable).assess(&history, &Budget::default());
+        let diagnosis = Diagnosis::from_assessment(&history.untyped(), &assessment, None).unwrap();
+        diagnosis.reports().iter().find(|report| report.name() == Some(name)).expect(name).is_cycle()
+    };
+    let write_skew = [r#"[["r","y",[]],["append","x",1]]"#, r#"[["r","x",[]],["append","y",2]]"#, SHOWS];
+    let lost_update =
+        [r#"[["r","x",[]],["append","x",1]]"#, r#"[["r","x",[]],["append","x",2]]"#, r#"[["r","x",[1,2]]]"#];
+
+    assert!(is_cycle("G2-item", &write_skew));
+    assert!(!is_cycle("lost update", &lost_update));
+}
+
+#[test]
 fn anomaly_that_no_missed_write_explains_keeps_its_label() {
     let garbage = r#"[["r","x",[]],["r","y",[7]]]"#;
     assert_eq!(

@@ -16,7 +16,7 @@ use crate::directory::{KeptData, RealRunDirectory};
 use crate::error::Error;
 use crate::execution::final_check::Checked;
 use crate::execution::findings::Check;
-use crate::execution::outcome::{RunState, ExecutionOutcome};
+use crate::execution::outcome::{ExecutionOutcome, RunState};
 use crate::execution::play::Played;
 use crate::logs::{self, Growth};
 use crate::results::details::write_logs;

@@ -60,7 +60,7 @@ use crate::execution::findings::{Check, Sent};
 use crate::execution::invariants::Evaluation;
 use crate::execution::online_check::OnlineCheck;
 use crate::execution::ops::{Ops, ops_of};
-use crate::execution::outcome::{RunState, ExecutionOutcome};
+use crate::execution::outcome::{ExecutionOutcome, RunState};
 use crate::execution::play::{Played, Player, Recovery, Retries};
 use crate::execution::progress::{Live, Phase, Progress};
 use crate::execution::record::{Observed, RealRun};
