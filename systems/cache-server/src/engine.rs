@@ -40,7 +40,7 @@ impl Engine {
         }
     }
 
-    /// Prefetches data for upcoming requests. See [`cache::store::read_ahead`].
+    /// Prefetches data for upcoming requests.
     pub(crate) fn read_ahead(&self, database: usize, bytes: &[u8]) -> usize {
         match self {
             Engine::Alone(store) => store.read_ahead(database, bytes),

@@ -2,9 +2,9 @@
 //! output. Processes, files and the command line are outside this module.
 //!
 //! A node is any program that reads messages from standard input and writes messages to standard output, one
-//! JSON object per line. [`run`] connects the nodes to each other, to clients and to services. It gets both
+//! JSON object per line. [`run()`] connects the nodes to each other, to clients and to services. It gets both
 //! the nodes and the clock through the [`Place`] trait, so the same code works in real time and in virtual
-//! time. [`check`] then computes the verdict from the resulting [`Record`].
+//! time. [`check()`] then computes the verdict from the resulting [`Record`].
 //!
 //! - `settings` and `script` are the inputs of a run. Recorded operations and faults can be edited and
 //!   replayed.

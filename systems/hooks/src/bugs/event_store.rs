@@ -1,7 +1,7 @@
 //! Deliberate bugs in the event store. Most of them look like a plausible implementation.
 //!
 //! Three of the bugs affect event files on disk. They are implemented in lower-level crates, which check for
-//! the variants with the same names in [`raft`](crate::bugs::raft).
+//! the variants with the same names in [`raft`].
 
 use crate::bugs::{BugId, KnownBug, raft};
 

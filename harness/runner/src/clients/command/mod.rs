@@ -173,7 +173,7 @@ struct Line {
     /// The program's own verdict on whether the result is correct, if it checked the result.
     verdict: Option<Ruling>,
     /// `offset`, `redelivered` and `confirmed` are optional fields that are merged into the result. See
-    /// [`history::DETAILS`].
+    /// `history::DETAILS`.
     offset: Option<Value>,
     redelivered: Option<Value>,
     confirmed: Option<Value>,
