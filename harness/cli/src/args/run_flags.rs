@@ -1,7 +1,7 @@
 //! The flags that define a run.
 //!
-//! A new flag is declared here and nowhere else. Its field serves both as an argument of `run` and `search`,
-//! and as a key in `case.json`. It names its `help_heading`, unless another command has the same flag.
+//! A flag's field serves both as an argument of `run` and `search`, and as a key in `case.json`. It names its
+//! `help_heading`, unless another command has the same flag.
 //!
 //! Flags are merged in layers: the user's choices override generated values, which override the defaults. A
 //! flag that was not given must therefore be `None`, false or empty, so that a lower layer can supply it. The

@@ -10,7 +10,6 @@ use std::io::ErrorKind;
 use nemesis::{Activity, Kind, Schedule};
 
 use crate::cluster::addresses::Links;
-use crate::cluster::places::traced::VIRTUAL_FAULTS;
 use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::paths::{find_program_of, is_program};
@@ -79,7 +78,8 @@ fn virtual_conflict(plan: &Plan) -> Option<String> {
     let why = if faults.needs_requests() {
         "faults at requests: they need the private network, so run without --virtual-time".to_owned()
     } else if let Some(kind) = faults.kinds().into_iter().find(|kind| !plan.capabilities.supports(*kind)) {
-        let known = itertools::join(VIRTUAL_FAULTS, ", ");
+        let supported = Kind::GENERIC.into_iter().filter(|kind| plan.capabilities.supports(*kind));
+        let known = itertools::join(supported, ", ");
         format!("the fault `{kind}`: virtual time supports only {known}")
     } else if faults.moments().any(|moment| moment.activity != Activity::Output) {
         "a step that waits for a sync, write or rename: virtual time supports `on` only for output".to_owned()

@@ -75,13 +75,29 @@ impl Capabilities {
 
 #[cfg(test)]
 mod tests {
-    use itertools::{Itertools as _, assert_equal};
-
     use super::*;
 
     #[test]
-    fn virtual_faults_agree_with_the_table_of_faults() {
-        let supported = Kind::GENERIC.into_iter().filter(|kind| traced::CAPABILITIES.supports(*kind));
-        assert_equal(supported, traced::VIRTUAL_FAULTS.iter().copied().sorted());
+    fn virtual_time_supports_only_faults_that_the_tracer_can_inject() {
+        let supports = |kind| Capabilities::VIRTUAL_TIME.supports(kind);
+        assert!(
+            [Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Power, Kind::Clock]
+                .into_iter()
+                .all(supports)
+        );
+        assert!(
+            ![
+                Kind::Packets,
+                Kind::SlowDisk,
+                Kind::FullDisk,
+                Kind::FailedSync,
+                Kind::BitFlip,
+                Kind::Wipe,
+                Kind::Membership,
+                Kind::Transfer
+            ]
+            .into_iter()
+            .any(supports)
+        );
     }
 }

@@ -13,9 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use history::text::count;
 use itertools::Itertools as _;
-use nemesis::{
-    Capability, ConnectionCounts, Kind, Link, LinkConditions, LinkCounts, LinkTraffic, NodeId, Sever,
-};
+use nemesis::{Capability, ConnectionCounts, Link, LinkConditions, LinkCounts, LinkTraffic, NodeId, Sever};
 use nemesis_net::process::{self, VIRTUAL_HOST};
 use nemesis_net::{Launch, LaunchError, Process, Supervisor};
 use private_net::{FILES_HELPER, address, on_host, variable_for_program, variable_on_host};
@@ -27,9 +25,6 @@ use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::disks::traced::DiskRequest;
 use crate::error::Error;
 
-/// The faults that are supported in virtual time.
-pub(crate) const VIRTUAL_FAULTS: &[Kind] =
-    &[Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Power, Kind::Clock];
 /// The components of the run directory's path under the tracer. The path is the same for all runs, because
 /// nodes print and hash it, so a varying path would break determinism.
 pub(crate) const RUN_DIRECTORY: [&str; 3] = ["/dev/shm", "harness", "run"];
