@@ -16,6 +16,9 @@ if quirk == "unsynced-id":
         Path(data, "id").write_text("node 1")
     if Path(data, "id").read_text() != "node 1":
         sys.exit("the ID file is corrupt")
+# A disk fault counts only if the node reads its data after the restart.
+if is_restart and quirk != "late-check":
+    log_path.read_bytes()
 log = os.open(log_path, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 
 

@@ -36,10 +36,13 @@ fn system() -> TempDir {
 }
 
 pub(super) fn harness(dir: &TempDir, words: &str) -> Run {
+    Run::from_command(&mut command(dir, words))
+}
+
+fn command(dir: &TempDir, words: &str) -> Command {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
-    Run::from_command(
-        harness.args(words.split_whitespace()).arg("--json").current_dir(dir).stdin(Stdio::null()),
-    )
+    harness.args(words.split_whitespace()).arg("--json").current_dir(dir).stdin(Stdio::null());
+    harness
 }
 
 const SHORT: &str = "search --system system.toml --nemesis none --time-limit 1 --out .";
@@ -114,7 +117,7 @@ fn reduced_run_has_only_what_it_needs_and_no_local_path() {
         &dir,
         "--system system.toml --set mode=brittle --set token=hunter2 --nemesis pause --interval 1,1 --time-limit 4",
     );
-    let reduced = harness(&dir, "reduce latest");
+    let reduced = Run::from_command(command(&dir, "reduce latest").env("SECRET_TOKEN", "hunter2"));
     reduced.assert_verdict("invalid");
     assert_eq!(reduced.report["reduction"]["after"]["faults"], 0, "{reduced}");
 
