@@ -238,6 +238,13 @@ impl Faults {
         self.sweeps.iter().filter_map(|sweep| sweep.fault)
     }
 
+    /// Returns the faults that each request from this role should get.
+    pub fn at_requests_from(&self, sender: &Role) -> Vec<RequestFault> {
+        let is_requested =
+            |fault: &RequestFault| self.sweeps.iter().any(|sweep| sweep.includes(*fault, sender));
+        RequestFault::ALL.into_iter().filter(is_requested).collect()
+    }
+
     /// True if any fault is triggered by a request, so that the traffic between roles must be parsed.
     pub fn needs_requests(&self) -> bool {
         self.sweeps_requests() || self.moments().any(Moment::is_at_request)

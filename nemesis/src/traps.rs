@@ -7,30 +7,31 @@
 //! immediately.
 //!
 //! Hits come from the due steps of a schedule, or from the [`planner`] of `--nemesis requests`. The
-//! [`catalog`] lists the requests that were seen. Time only advances when the runner calls
-//! [`RequestTraps::arm`].
+//! [`catalog`] lists the requests that were seen, except those of a node's [`startup`]. Time only advances
+//! when the runner calls [`RequestTraps::arm`].
 
 mod catalog;
+mod counts;
 mod planner;
+mod row;
+mod startup;
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::time::Duration;
 
-pub use self::catalog::RequestCounts;
 use self::catalog::{Catalog, Key};
-use self::planner::{Plan, Planner};
+pub use self::counts::{Access, Gap, Occasions, RequestCounts};
+use self::counts::{Point, Target};
+use self::planner::{Arrival, Plan, Planner};
+use self::startup::{Phase, Startups};
 use crate::schedule::moment::literal_pattern;
 use crate::{
     Activity, Faults, Link, Moment, Nemesis, NodeId, Nodes, RequestFault, Roles, Sever, Span, Step, Time,
 };
 
 /// The end of the warm-up, during which the planner injects no faults and only learns which requests are
-/// common and which are polls.
+/// common and which are polls. A node that starts late gets the same time.
 const WARM_UP: Time = Time(Span::seconds(3).0);
-/// How long after its first request a process is assumed to be still starting up. This is a fixed time
-/// because a background worker has no port to probe for readiness.
-const STARTUP: Duration = Duration::from_secs(1);
 
 /// A request or response that was selected for a fault. The proxy between the nodes holds its connection.
 #[derive(Clone, Debug)]
@@ -50,6 +51,8 @@ pub struct RequestHit {
     /// For a lost request or response: whether the connection is reset immediately or stays silent until the
     /// heal.
     pub sever: Option<Sever>,
+    /// True if the fault hits an empty response.
+    pub(crate) is_at_empty: bool,
     pub(crate) origin: Origin,
 }
 
@@ -75,8 +78,7 @@ pub struct RequestTraps {
     is_armed: bool,
     /// The nodes that are dead, paused or restarting.
     down: Nodes,
-    /// The time of each node's first request since it was last down.
-    first_requests: BTreeMap<NodeId, Time>,
+    startups: Startups,
 }
 
 #[derive(Debug)]
@@ -99,7 +101,7 @@ impl RequestTraps {
         limit: Time,
     ) -> RequestTraps {
         RequestTraps {
-            catalog: Catalog::new(&faults.sweeps, &roles, earlier),
+            catalog: Catalog::new(faults, &roles, earlier),
             roles,
             planner: Planner::new(seed, limit),
             steps: BTreeMap::new(),
@@ -108,7 +110,7 @@ impl RequestTraps {
             now: Time::default(),
             is_armed: false,
             down: Nodes::new(),
-            first_requests: BTreeMap::new(),
+            startups: Startups::default(),
         }
     }
 
@@ -126,10 +128,28 @@ impl RequestTraps {
             self.steps.extend(trap.map(|trap| (index, trap)));
         }
         self.planner.advance(now, !down.is_empty(), &mut self.catalog);
-        self.first_requests.retain(|node, _| !down.contains(node));
+        for node in &down {
+            self.startups.on_exit(*node);
+        }
+        if nemesis.has_timed_fault() {
+            for node in self.roles.nodes() {
+                self.startups.on_fault(node);
+            }
+        }
         self.down = down;
         self.now = now;
         self.is_armed = true;
+    }
+
+    /// Moves the end of the run to `limit`.
+    pub fn extend_to(&mut self, limit: Time) {
+        self.planner.end_at(limit);
+    }
+
+    /// Records that a node has exited without being killed, and that its supervisor restarts it.
+    pub fn on_exit(&mut self, node: NodeId) {
+        self.startups.on_exit(node);
+        self.planner.on_crash(node, &mut self.catalog);
     }
 
     /// Ignores all traffic until the next call of [`arm`](RequestTraps::arm).
@@ -139,14 +159,48 @@ impl RequestTraps {
 
     /// Observes a request. If it gets a fault, returns the ID of a new [`RequestHit`], and the caller must
     /// hold the connection.
-    pub fn on_request(&mut self, link: Link, name: &str) -> Option<u64> {
-        self.observe(link, name, Activity::Request, false)
+    ///
+    /// A message that a server pushes to its client counts as a request on the link from the server.
+    pub fn on_request(&mut self, link: Link, name: &str, access: Access) -> Option<u64> {
+        let (from, to) = self.role_names(link)?;
+        let mut key = self.catalog.key(from, to, &literal_pattern(name));
+        let phase = self.startups.observe(link.from, &key, self.now, self.is_armed, &self.catalog);
+        if phase == Phase::UnnoticedRestart {
+            self.planner.on_crash(link.from, &mut self.catalog);
+        }
+        if !self.is_armed {
+            return None;
+        }
+
+        // Keep startup requests, such as migrations, out of the catalog unless a step is waiting for them.
+        let is_awaited = self.steps.values().any(|trap| trap.moment.matches(name));
+        if is_awaited || matches!(phase, Phase::Work { .. }) {
+            key = self.catalog.learn(key);
+        }
+        if let Some(row) = self.catalog.rows.get_mut(&key) {
+            row.count_request(access, phase == Phase::Work { is_background: true });
+            let has_restarted = self.startups.has_just_restarted(link.from, self.now);
+            self.planner.note_causes(row, link.from, has_restarted);
+        }
+        self.observe(link, name, key, Point::Request)
     }
 
     /// Observes the start of the response to a request that was sent on `link`. If it gets a fault, returns
     /// the ID of a new [`RequestHit`].
     pub fn on_response(&mut self, link: Link, name: &str, is_empty: bool) -> Option<u64> {
-        self.observe(link, name, Activity::Response, is_empty)
+        if !self.is_armed {
+            return None;
+        }
+        let (from, to) = self.role_names(link)?;
+        let key = self.catalog.key(from, to, &literal_pattern(name));
+        self.observe(link, name, key, if is_empty { Point::EmptyResponse } else { Point::Response })
+    }
+
+    /// Records that a connection on this link, from client to server, has carried data.
+    pub fn on_data(&mut self, link: Link) {
+        if let Some((from, to)) = self.role_names(link) {
+            self.catalog.links.insert((from.to_owned(), to.to_owned()));
+        }
     }
 
     /// Returns the requests and responses that were selected for a fault since the last call. The caller must
@@ -160,8 +214,10 @@ impl RequestTraps {
     pub fn confirm(&mut self, hit: &RequestHit) {
         let key = self.catalog.key(&hit.from, &hit.to, &literal_pattern(&hit.name));
         if let Some(row) = self.catalog.rows.get_mut(&key) {
-            row.count_fault(hit.fault);
+            row.count_fault(hit.target());
         }
+        self.startups.on_fault(hit.link.from);
+        self.startups.on_fault(hit.link.to);
     }
 
     /// Records that the proxy has released the connection that it held for the `RequestHit` with this ID.
@@ -185,33 +241,14 @@ impl RequestTraps {
         Some((role(link.from)?.name(), role(link.to)?.name()))
     }
 
-    fn observe(&mut self, link: Link, name: &str, activity: Activity, is_empty: bool) -> Option<u64> {
-        let first_request = *self.first_requests.entry(link.from).or_insert(self.now);
-        if !self.is_armed {
-            return None;
-        }
-
-        // Keep startup requests, such as migrations, out of the catalog unless a step is waiting for them.
-        let (from, to) = self.role_names(link)?;
-        let mut key = self.catalog.key(from, to, &literal_pattern(name));
-        let is_awaited = self.steps.values().any(|trap| trap.moment.matches(name));
-        if is_awaited || self.now >= first_request.after(STARTUP) {
-            key = self.catalog.learn(key);
-        }
+    /// Counts a request or response, and decides whether it gets a fault.
+    fn observe(&mut self, link: Link, name: &str, key: Key, point: Point) -> Option<u64> {
+        let is_exposed = !self.down.contains(&link.from) && !self.down.contains(&link.to);
+        let mut arrival = Arrival { id: self.next_id, link, key: &key, point, follows_pause: false };
         let mut may_have_content = self.now < WARM_UP;
         if let Some(row) = self.catalog.rows.get_mut(&key) {
-            if activity == Activity::Request {
-                row.count_request(self.now);
-                self.planner.note_causes(row, link.from);
-            } else {
-                row.count_response(is_empty);
-            }
-            may_have_content |= row.has_content;
-        }
-        // Skip an empty response, such as a poll that found no jobs, if this request may also get non-empty
-        // responses. Losing an empty response tests little.
-        if is_empty && may_have_content {
-            return None;
+            self.planner.observe(&mut arrival, row, is_exposed);
+            may_have_content |= row.has_content();
         }
         // Skip senders that are down. A dead node wouldn't notice the fault, and a restarting node may
         // legitimately exit on its first error.
@@ -219,29 +256,53 @@ impl RequestTraps {
             return None;
         }
 
-        let id = self.next_id;
-        let (fault, sever, origin) = if let Some(index) = self.match_steps(link.from, &key.to, name, activity)
-        {
+        let id = arrival.id;
+        let fired = self.match_steps(link.from, &key.to, name, point, may_have_content);
+        let (fault, sever, origin) = if let Some(index) = fired {
             (self.steps[&index].fault, self.steps[&index].sever, Origin::Step(index))
-        } else if self.down.contains(&link.to) {
-            return None;
-        } else {
-            let Plan { fault, sever, lasting } =
-                self.planner.decide(id, link.from, &key, activity, &mut self.catalog)?;
+        } else if is_exposed && self.startups.is_warm(link.from, self.now) {
+            let Plan { fault, sever, lasting } = self.planner.decide(&arrival, &mut self.catalog)?;
             (fault, sever, Origin::Planner { pattern: key.pattern.clone(), lasting })
+        } else {
+            return None;
         };
         let Key { from, to, .. } = key;
-        self.hits.push(RequestHit { id, link, from, to, name: name.to_owned(), fault, sever, origin });
+        let is_at_empty = point == Point::EmptyResponse;
+        self.hits.push(RequestHit {
+            id,
+            link,
+            from,
+            to,
+            name: name.to_owned(),
+            fault,
+            sever,
+            is_at_empty,
+            origin,
+        });
         self.next_id += 1;
         Some(id)
     }
 
     /// Counts a request or response for each step whose pattern matches it. Returns the index of the first
     /// step for which this is the `nth` match.
-    fn match_steps(&mut self, sender: NodeId, peer: &str, name: &str, activity: Activity) -> Option<usize> {
+    fn match_steps(
+        &mut self,
+        sender: NodeId,
+        peer: &str,
+        name: &str,
+        point: Point,
+        may_have_content: bool,
+    ) -> Option<usize> {
         let mut fired = None;
         for (index, trap) in &mut self.steps {
-            let is_match = trap.moment.activity == activity
+            // Unless the step asks for an empty response, skip one if this request may also get others. It is
+            // usually a poll that found no jobs.
+            let has_right_content = match point {
+                Point::EmptyResponse => trap.moment.is_empty || !may_have_content,
+                Point::Request | Point::Response => !trap.moment.is_empty,
+            };
+            let is_match = trap.moment.activity == point.activity()
+                && has_right_content
                 && trap.senders.contains(&sender)
                 && trap.moment.peer.as_deref().is_none_or(|only| only == peer)
                 && trap.moment.matches(name);
@@ -259,6 +320,17 @@ impl RequestTraps {
             trap.matches += 1;
         }
         fired
+    }
+}
+
+impl RequestHit {
+    fn target(&self) -> Target {
+        let point = match self.fault.activity() {
+            Activity::Request => Point::Request,
+            _ if self.is_at_empty => Point::EmptyResponse,
+            _ => Point::Response,
+        };
+        Target { fault: self.fault, point }
     }
 }
 

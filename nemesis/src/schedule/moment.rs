@@ -55,6 +55,8 @@ pub struct Moment {
     pub node: Option<NodeId>,
     /// The role that receives the request, or `None` for any role.
     pub peer: Option<String>,
+    /// True if only an empty response matches, such as nil or zero rows.
+    pub is_empty: bool,
     /// The timeout after which the fault is injected even though the moment hasn't occurred.
     pub max_wait: Option<Duration>,
 }
@@ -67,7 +69,15 @@ impl Moment {
             1 => (Activity::Write, magnitude(1, 16, rng)),
             _ => (Activity::Sync, magnitude(1, 16, rng)),
         };
-        Moment { activity, pattern: "*".to_owned(), nth, node: None, peer: None, max_wait: Some(RANDOM_WAIT) }
+        Moment {
+            activity,
+            pattern: "*".to_owned(),
+            nth,
+            node: None,
+            peer: None,
+            is_empty: false,
+            max_wait: Some(RANDOM_WAIT),
+        }
     }
 
     /// Returns a random trigger: one of the node's next four syncs of any file.
@@ -96,7 +106,10 @@ impl Moment {
     pub fn matches(&self, text: &str) -> bool {
         if self.is_at_request() {
             // Names never contain control characters, so NUL can represent a literal `*`.
-            return matches_whole(&self.pattern.replace(LITERAL_STAR, "\0"), &text.replace('*', "\0"));
+            let pattern = self.pattern.replace(LITERAL_STAR, "\0");
+            let name = text.replace('*', "\0");
+            return matches_whole(&pattern, &name)
+                || endpoint(&name).is_some_and(|url| matches_whole(&pattern, url));
         }
         if self.activity == Activity::Output {
             return matches_whole(&format!("*{}*", self.pattern), text);
@@ -110,7 +123,8 @@ impl Moment {
         let pattern = toml::Value::String(self.pattern.clone());
         let node = self.node.map(name_of).map_or_default(|node| format!(", node = \"{node}\""));
         let peer = self.peer.as_ref().map_or_default(|peer| format!(", peer = \"{peer}\""));
-        format!("{{ {} = {pattern}{peer}, nth = {}{node} }}", self.activity, self.nth)
+        let empty = if self.is_empty { ", empty = true" } else { "" };
+        format!("{{ {} = {pattern}{peer}{empty}, nth = {}{node} }}", self.activity, self.nth)
     }
 }
 
@@ -121,6 +135,7 @@ impl fmt::Display for Moment {
         match activity {
             Activity::Output => write!(f, "line {nth} with `{pattern}`")?,
             Activity::Rare => write!(f, "rare operation {nth} on `{pattern}`")?,
+            Activity::Response if self.is_empty => write!(f, "empty response {nth} to `{pattern}`")?,
             Activity::Response => write!(f, "response {nth} to `{pattern}`")?,
             _ => write!(f, "{activity} {nth} of `{pattern}`")?,
         }
@@ -134,6 +149,14 @@ impl fmt::Display for Moment {
 /// Returns the pattern that matches only the request with this name.
 pub(crate) fn literal_pattern(name: &str) -> String {
     name.replace('*', LITERAL_STAR)
+}
+
+/// Returns the method and path of an HTTP request that is named after its operation, such as `POST /rpc` for
+/// `POST /rpc (append)`.
+fn endpoint(name: &str) -> Option<&str> {
+    let (endpoint, _) = name.split_once(" (")?;
+    let (_, path) = endpoint.split_once(' ')?;
+    path.starts_with('/').then_some(endpoint)
 }
 
 fn matches_whole(pattern: &str, text: &str) -> bool {
@@ -150,8 +173,16 @@ mod tests {
     use super::*;
 
     fn matches(activity: Activity, pattern: &str, text: &str) -> bool {
-        Moment { activity, pattern: pattern.to_owned(), nth: 1, node: None, peer: None, max_wait: None }
-            .matches(text)
+        Moment {
+            activity,
+            pattern: pattern.to_owned(),
+            nth: 1,
+            node: None,
+            peer: None,
+            is_empty: false,
+            max_wait: None,
+        }
+        .matches(text)
     }
 
     #[test]

@@ -8,12 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use itertools::Itertools as _;
-use serde::{Deserialize, Serialize};
 
-use super::planner::Causes;
-use crate::fault::at_request::Sweep;
+use super::counts::RequestCounts;
+use super::row::Row;
 use crate::schedule::moment::LITERAL_STAR;
-use crate::{Activity, RequestFault, Roles, Time};
+use crate::{Faults, RequestFault, Roles};
 
 /// The maximum number of request names for each pair of roles.
 const MAX_NAMES: usize = 256;
@@ -21,27 +20,6 @@ const MAX_NAMES: usize = 256;
 /// fewer tables or routes than this.
 const MAX_VARIANTS: usize = 40;
 const SEPARATORS: [char; 3] = [' ', '/', ':'];
-
-/// Statistics for all requests with the same sender role, peer role and name, including the faults injected
-/// into them.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct RequestCounts {
-    /// The sender's role.
-    pub from: String,
-    /// The peer's role.
-    pub to: String,
-    /// The request's name, with IDs and other values removed, such as `GET /users/*`.
-    pub name: String,
-    /// The number of times the request was sent.
-    pub seen: u64,
-    /// How often each fault was injected. A fault that was requested but never injected has the count 0.
-    pub faults: BTreeMap<String, u64>,
-}
-
-impl RequestCounts {
-    /// The name of all requests that use TLS or an unknown protocol.
-    pub const UNNAMED: &str = "(unnamed)";
-}
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Key {
@@ -57,59 +35,6 @@ impl Key {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Row {
-    pub(super) seen: u64,
-    pub(super) last_seen: Time,
-    /// True if this request has had a non-empty response.
-    pub(super) has_content: bool,
-    has_response: bool,
-    /// The faults that the planner should inject, each with its count in earlier runs.
-    wanted: BTreeMap<RequestFault, u64>,
-    injected: BTreeMap<RequestFault, u64>,
-    pub(super) causes: Causes,
-}
-
-impl Row {
-    pub(super) fn count_request(&mut self, now: Time) {
-        self.seen += 1;
-        self.last_seen = now;
-    }
-
-    pub(super) fn count_response(&mut self, is_empty: bool) {
-        self.has_response = true;
-        if !is_empty && !self.has_content {
-            self.has_content = true;
-            // This is the first non-empty response, so any earlier responses were empty polls. Forget the
-            // faults injected into them, so that those faults are tried again.
-            self.injected.retain(|fault, _| fault.activity() == Activity::Request);
-        }
-    }
-
-    pub(super) fn count_fault(&mut self, fault: RequestFault) {
-        *self.injected.entry(fault).or_default() += 1;
-    }
-
-    /// Returns each fault that the planner should inject into this request, with its total count in this run
-    /// and earlier runs. Faults on the response are omitted until a response has been seen.
-    pub(super) fn tries(&self) -> impl Iterator<Item = (RequestFault, u64)> {
-        let possible = self
-            .wanted
-            .iter()
-            .filter(|(fault, _)| self.has_response || fault.activity() == Activity::Request);
-        possible.map(|(fault, earlier)| (*fault, earlier + self.injected.get(fault).unwrap_or(&0)))
-    }
-
-    fn absorb(&mut self, other: Row) {
-        self.seen += other.seen;
-        self.has_content |= other.has_content;
-        self.has_response |= other.has_response;
-        for (fault, times) in other.injected {
-            *self.injected.entry(fault).or_default() += times;
-        }
-    }
-}
-
-#[derive(Debug, Default)]
 pub(super) struct Catalog {
     pub(super) rows: BTreeMap<Key, Row>,
     pub(super) overflows: BTreeSet<(String, String)>,
@@ -119,15 +44,15 @@ pub(super) struct Catalog {
     /// The faults that the planner should inject, by the sender's role.
     wanted: BTreeMap<String, Vec<RequestFault>>,
     earlier: Vec<RequestCounts>,
+    /// The (client, server) role pairs whose connections have carried data.
+    pub(super) links: BTreeSet<(String, String)>,
 }
 
 impl Catalog {
-    pub(super) fn new(sweeps: &[Sweep], roles: &Roles, earlier: &[RequestCounts]) -> Catalog {
+    pub(super) fn new(faults: &Faults, roles: &Roles, earlier: &[RequestCounts]) -> Catalog {
         let mut wanted = BTreeMap::new();
         for role in roles.as_slice() {
-            let mut faults = RequestFault::ALL.to_vec();
-            faults.retain(|fault| sweeps.iter().any(|sweep| sweep.includes(*fault, role)));
-            wanted.insert(role.name().to_owned(), faults);
+            wanted.insert(role.name().to_owned(), faults.at_requests_from(role));
         }
         Catalog { wanted, earlier: earlier.to_vec(), ..Catalog::default() }
     }
@@ -192,30 +117,29 @@ impl Catalog {
         let name = key.name();
         let earlier =
             self.earlier.iter().find(|row| row.from == key.from && row.to == key.to && row.name == name);
-        let mut row = Row::default();
-        for fault in &self.wanted[&key.from] {
-            let times = earlier.and_then(|earlier| earlier.faults.get(fault.name()));
-            row.wanted.insert(*fault, times.copied().unwrap_or_default());
-        }
-        row
+        Row::new(self.wanted[&key.from].clone(), earlier.cloned().unwrap_or_default())
     }
 
     pub(super) fn counts(&self) -> Vec<RequestCounts> {
         let mut all = Vec::new();
         for (key, row) in &self.rows {
-            let mut faults: BTreeMap<String, u64> =
-                row.tries().map(|(fault, _)| (fault.name().to_owned(), 0)).collect();
-            faults.extend(row.injected.iter().map(|(fault, times)| (fault.name().to_owned(), *times)));
-            // Report at least one request. If the request was sent during startup, only its response was
-            // counted.
-            let seen = row.seen.max(1);
             all.push(RequestCounts {
                 from: key.from.clone(),
                 to: key.to.clone(),
                 name: key.name(),
-                seen,
-                faults,
+                ..row.counts()
             });
+        }
+        for (from, to) in &self.links {
+            if !self.rows.keys().any(|key| key.from == *from && key.to == *to) {
+                let name = RequestCounts::PLACEHOLDER.to_owned();
+                all.push(RequestCounts {
+                    from: from.clone(),
+                    to: to.clone(),
+                    name,
+                    ..RequestCounts::default()
+                });
+            }
         }
         all
     }

@@ -1,16 +1,18 @@
 //! Injects every kind of fault into every distinct request, for `--nemesis requests`.
 //!
-//! The planner works in rounds. In round *n*, an arriving request can get any fault that it has had fewer
-//! than *n* times. A round ends when no fault has been injected for a while, so the planner never waits for a
-//! particular request. Faults at common requests are spaced further apart, which gives rare requests
-//! priority.
+//! Untested writes come first, in the order of their [`urgency`], and the roles take turns. No fault is
+//! repeated while such a write keeps occurring, except to provoke a request that has [`causes`].
+//!
+//! After that, the planner works in rounds. In round *n*, an arriving request can get any fault that it has
+//! had fewer than *n* times. A round ends when no fault has been injected for a while. Faults at common
+//! requests are spaced further apart, which gives rare requests priority.
 //!
 //! A kill is slow, and would hide a wrong reaction to the previous fault. Kills therefore have their own
 //! rounds, which alternate with the rounds of network faults. A run ends with network faults, because a
 //! restart repairs some of their damage, such as a job that is stuck with a worker.
-//!
-//! An error handler's requests only occur after a fault. The planner remembers which faults preceded such a
-//! request, and repeats the likeliest one to *provoke* it.
+
+mod causes;
+mod urgency;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,9 +21,14 @@ use itertools::Itertools as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
+use self::causes::Cause;
+pub(super) use self::causes::Causes;
+use self::urgency::{Rank, Urgency};
 use super::WARM_UP;
-use super::catalog::{Catalog, Key, RequestCounts, Row};
-use crate::{Activity, NodeId, RequestFault, Sever, Span, Time};
+use super::catalog::{Catalog, Key};
+use super::counts::{Point, RequestCounts, Target, needed_tries};
+use super::row::Row;
+use crate::{Link, NodeId, Nodes, RequestFault, Sever, Span, Time};
 
 /// The minimum time after a network fault begins before a common request gets the next fault.
 const NETWORK_GAP: Duration = Duration::from_millis(200);
@@ -34,6 +41,15 @@ const KILL_GAPS_MS: [u64; 4] = [1_200, 1_200, 1_200, 3_000];
 const RARE_KILL_GAP: Duration = Duration::from_millis(500);
 /// The time that an application gets to react to a fault, for example with a retry.
 const REACTION: Duration = Duration::from_secs(1);
+/// The time that a node gets instead if it has exited on an error before. A second fault in that time could
+/// hide the damage of the first. For example, a worker drops a job, but crashes before it records that.
+const CRASH_ONLY_REACTION: Duration = Duration::from_millis(2_500);
+/// How long a fault is remembered after its end, as a possible cause of a crash.
+const MEMORY: Duration = Duration::from_secs(10);
+/// How long a role that has just had a fault waits for another role to take its turn.
+const TURN_WAIT: Duration = Duration::from_millis(600);
+/// A request that follows a pause of this length may not recur soon, so it can't wait for its turn.
+const PAUSE: Duration = Duration::from_secs(3);
 /// The maximum time spent on one class of faults (network faults or kills) before the class is chosen again.
 const MAX_TURN: Duration = Duration::from_mins(1);
 /// The maximum length of the fault-free period at the end of a run.
@@ -47,10 +63,6 @@ const RARITY: u64 = 3;
 /// The number of faults of each kind that unnamed traffic (TLS or an unknown protocol) gets per round. It is
 /// more than one, because that traffic mixes many different requests.
 const UNNAMED_WEIGHT: u32 = 4;
-/// How often a fault may be repeated to trigger a particular error-handling request. The count is reset in
-/// `take_turns`.
-const MAX_PROVOCATIONS: u32 = 4;
-const MAX_CAUSES: usize = 32;
 
 /// The delays for successive `delay-request` faults on the same request. Some are shorter and some are longer
 /// than common timeouts and leases.
@@ -70,25 +82,26 @@ pub(super) struct Plan {
     pub(super) lasting: Span,
 }
 
-/// The faults that may have triggered a request, such as a refund after a failed payment, scored by
-/// likelihood.
-#[derive(Debug, Default)]
-pub(super) struct Causes {
-    scores: BTreeMap<(Key, Plan), u32>,
-    /// True if the request also occurs without any fault.
-    is_spontaneous: bool,
-    provocations: u32,
+/// A request or response that could get a fault.
+pub(super) struct Arrival<'a> {
+    /// Identifies the fault in the later call to `on_release`.
+    pub(super) id: u64,
+    pub(super) link: Link,
+    pub(super) key: &'a Key,
+    pub(super) point: Point,
+    /// True if it hasn't occurred for a while. `Planner::observe` sets this.
+    pub(super) follows_pause: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Class {
     Network,
     Kills,
 }
 
 impl Class {
-    fn includes(self, fault: RequestFault) -> bool {
-        (self == Class::Kills) == (fault == RequestFault::Kill)
+    fn of(fault: RequestFault) -> Class {
+        if fault == RequestFault::Kill { Class::Kills } else { Class::Network }
     }
 
     /// Returns the idle time, without any active fault, after which a round of this class ends.
@@ -97,15 +110,25 @@ impl Class {
     }
 }
 
-/// A fault that is active, or to which the application may still be reacting.
+/// A fault that is active, or that has ended recently.
 #[derive(Debug)]
 struct RecentFault {
     id: u64,
-    sender: NodeId,
-    key: Key,
-    plan: Plan,
+    link: Link,
+    cause: Cause,
     began: Time,
     ended: Option<Time>,
+}
+
+impl RecentFault {
+    fn is_within(&self, period: Duration, now: Time) -> bool {
+        self.ended.is_none_or(|ended| now < ended.after(period))
+    }
+
+    /// True if this is a network fault on one of the node's connections.
+    fn disturbs(&self, node: NodeId) -> bool {
+        self.cause.plan.fault != RequestFault::Kill && (self.link.from == node || self.link.to == node)
+    }
 }
 
 #[derive(Debug)]
@@ -113,23 +136,27 @@ pub(super) struct Planner {
     rng: ChaCha8Rng,
     now: Time,
     end: Time,
-    /// The time after which only network faults are injected, unless only kills were requested.
+    /// The time after which the rounds have only network faults, unless only kills were requested.
     kills_end: Time,
     max_turn: Duration,
-    /// The class of faults that is currently being injected, or `None` during the warm-up.
-    class: Option<Class>,
+    urgency: Urgency,
+    /// The class whose round is in progress. `None` during the warm-up, and while a write is urgent.
+    turn: Option<Class>,
     turn_began: Time,
     /// The current round numbers for network faults and for kills, indexed by `Class`.
     rounds: [u64; 2],
-    recent: Vec<RecentFault>,
+    /// The faults of the last `MEMORY`, oldest first.
+    faults: Vec<RecentFault>,
+    /// The nodes that have exited after a fault without being killed.
+    crash_only: Nodes,
     /// The last time at which a connection was held or a node was down.
     last_busy: Time,
     kills_by_role: BTreeMap<String, u64>,
-    next_review: Time,
+    last_review: Time,
     median_seen: u64,
-    /// Faults to repeat in order to trigger an error handler. Maps the request that gets the fault to that
-    /// fault and the request that the handler is expected to send.
-    provocations: BTreeMap<Key, (Plan, Key)>,
+    /// Faults to repeat in order to provoke a request. Maps the request that gets the fault to that fault and
+    /// the request that is expected to follow.
+    provocations: BTreeMap<Key, (Cause, Key)>,
     /// The request that a repeated fault is expected to trigger, and the deadline for it. Until then, no
     /// other request gets a fault.
     provoked: Option<(Key, Time)>,
@@ -138,110 +165,155 @@ pub(super) struct Planner {
 impl Planner {
     pub(super) fn new(seed: u64, limit: Time) -> Planner {
         let zero = Time::default();
-        let length = limit.since(zero);
-        Planner {
+        let mut planner = Planner {
             rng: ChaCha8Rng::seed_from_u64(seed),
             now: zero,
-            end: zero.after(length.saturating_sub(COOL_DOWN.min(length / 10))),
-            kills_end: zero.after(length / 5 * 4),
-            max_turn: MAX_TURN.min(length / 2),
-            class: None,
+            end: zero,
+            kills_end: zero,
+            max_turn: Duration::ZERO,
+            urgency: Urgency::default(),
+            turn: None,
             turn_began: zero,
             rounds: [1, 1],
-            recent: Vec::new(),
+            faults: Vec::new(),
+            crash_only: Nodes::new(),
             last_busy: zero,
             kills_by_role: BTreeMap::new(),
-            next_review: WARM_UP,
+            last_review: zero,
             median_seen: 0,
             provocations: BTreeMap::new(),
             provoked: None,
-        }
+        };
+        planner.end_at(limit);
+        planner
+    }
+
+    /// Sets the end of the run.
+    pub(super) fn end_at(&mut self, limit: Time) {
+        let zero = Time::default();
+        let length = limit.since(zero);
+        self.end = zero.after(length.saturating_sub(COOL_DOWN.min(length / 10)));
+        self.kills_end = zero.after(length / 5 * 4);
+        self.max_turn = MAX_TURN.min(length / 2);
     }
 
     pub(super) fn advance(&mut self, now: Time, is_node_down: bool, catalog: &mut Catalog) {
         self.now = now;
-        self.recent.retain(|fault| fault.ended.is_none_or(|ended| now < ended.after(REACTION)));
+        self.faults.retain(|fault| fault.is_within(MEMORY, now));
         self.provoked.take_if(|(_, until)| now >= *until);
         if is_node_down || self.held() > 0 {
             self.last_busy = now;
         }
-        if now >= self.next_review {
-            self.next_review = now.after(REVIEW_INTERVAL);
-            let counts = catalog.rows.values().map(|row| row.seen);
-            self.median_seen = counts.sorted().nth(catalog.rows.len() / 2).unwrap_or_default();
-            self.take_turns(catalog);
-            self.plan_provocations(catalog);
+        let elapsed = now.since(self.last_review);
+        if elapsed < REVIEW_INTERVAL {
+            return;
         }
+        self.last_review = now;
+        self.urgency.review(now, elapsed, catalog);
+        if now < WARM_UP {
+            return;
+        }
+
+        let counts = catalog.rows.values().map(|row| row.seen);
+        self.median_seen = counts.sorted().nth(catalog.rows.len() / 2).unwrap_or_default();
+        if self.urgency.best().is_some() {
+            self.turn = None;
+        } else {
+            self.take_turns(catalog);
+        }
+        self.plan_provocations(catalog);
     }
 
     pub(super) fn on_release(&mut self, id: u64) {
-        if let Some(fault) = self.recent.iter_mut().find(|fault| fault.id == id) {
+        if let Some(fault) = self.faults.iter_mut().find(|fault| fault.id == id) {
             fault.ended = Some(self.now);
         }
     }
 
-    /// Scores the recent faults as possible causes of the request in `row`, which may come from an error
-    /// handler.
-    pub(super) fn note_causes(&self, row: &mut Row, sender: NodeId) {
-        let causes = &mut row.causes;
-        causes.is_spontaneous |= self.class.is_none() || self.now.since(self.last_busy) > 2 * REACTION;
-        if causes.is_spontaneous {
-            causes.scores.clear();
+    /// Records that a node has exited without being killed. From now on, it gets one fault at a time.
+    pub(super) fn on_crash(&mut self, node: NodeId, catalog: &mut Catalog) {
+        let faults = self.faults.iter().filter(|fault| fault.disturbs(node)).collect_vec();
+        if faults.is_empty() || !self.crash_only.insert(node) {
             return;
         }
-        // Score the three likeliest causes. Prefer faults in the same process, then losses over delays, then
-        // the most recent.
-        let suspects = self.recent.iter().filter(|fault| fault.plan.fault != RequestFault::Kill);
-        let suspects =
-            suspects.sorted_by_key(|fault| (fault.sender == sender, fault.plan.fault.is_loss(), fault.ended));
-        for (fault, score) in suspects.rev().zip([4, 1, 1]) {
-            let cause = (fault.key.clone(), fault.plan);
-            if causes.scores.len() < MAX_CAUSES || causes.scores.contains_key(&cause) {
-                let total = causes.scores.entry(cause).or_default();
-                *total = total.saturating_add(score);
+        for RecentFault { link, cause, .. } in &faults {
+            self.urgency.mark_crash_only(if link.from == node { &cause.key.from } else { &cause.key.to });
+            // If there were several faults, then the crash may have hidden the damage of all but one.
+            if faults.len() > 1
+                && let Some(row) = catalog.rows.get_mut(&cause.key)
+            {
+                row.discount_fault(Target { fault: cause.plan.fault, point: cause.point });
             }
         }
     }
 
-    /// Returns the fault for this request or response, if it gets one. `id` identifies the fault in the later
-    /// call to `on_release`.
-    pub(super) fn decide(
-        &mut self,
-        id: u64,
-        sender: NodeId,
-        key: &Key,
-        activity: Activity,
-        catalog: &mut Catalog,
-    ) -> Option<Plan> {
-        let waits_for_other = self.provoked.as_ref().is_some_and(|(provoked, _)| provoked != key);
-        // Spare a request that recently got a fault. This may be its retry, which must succeed to expose a
-        // duplicate write.
-        //
-        // For unnamed traffic, only faults that have ended count. All of it shares one key, so one held
-        // connection would otherwise exempt the whole link.
-        let is_named = key.pattern != RequestCounts::UNNAMED;
-        let may_cause_retry = |fault: &RecentFault| fault.key == *key && (is_named || fault.ended.is_some());
-        let may_be_retry = self.provoked.is_none() && self.recent.iter().any(may_cause_retry);
-        if self.now >= self.end || waits_for_other || may_be_retry {
+    /// Records a request or response in its row. `is_exposed` is true if a fault may hit it.
+    pub(super) fn observe(&mut self, arrival: &mut Arrival<'_>, row: &mut Row, is_exposed: bool) {
+        let work_time = self.urgency.observe(&arrival.key.from, self.now);
+        let last = row.sighting(arrival.point);
+        arrival.follows_pause = last.is_none_or(|last| work_time >= last.work_time + PAUSE);
+        row.count_sighting(arrival.point, self.now, work_time, is_exposed);
+    }
+
+    /// Returns the fault for this request or response, if it gets one.
+    pub(super) fn decide(&mut self, arrival: &Arrival<'_>, catalog: &mut Catalog) -> Option<Plan> {
+        let Arrival { id, link, key, point, .. } = *arrival;
+        if self.now < WARM_UP || self.now >= self.end || self.must_spare(arrival) {
             return None;
         }
-        let plan = if let Some(plan) = self.provoke(key, activity, catalog) {
+        let plan = if let Some(plan) = self.provoke(arrival, catalog) {
             plan
         } else {
-            let (fault, tries) = self.choose(key, catalog.rows.get(key)?, activity)?;
+            let row = catalog.rows.get_mut(key)?;
+            let (target, tries) = self.choose(arrival, row)?;
+            *row.attempts.entry(target).or_default() += 1;
             self.provoked = None;
-            self.vary(fault, tries, &key.from)
+            self.vary(target.fault, tries, &key.from)
         };
-        self.recent.push(RecentFault { id, sender, key: key.clone(), plan, began: self.now, ended: None });
+        let cause = Cause { key: key.clone(), point, plan };
+        self.faults.push(RecentFault { id, link, cause, began: self.now, ended: None });
         self.last_busy = self.now;
         self.provocations.clear();
         Some(plan)
     }
 
-    /// Returns the least-tried fault that may hit this request now, with its number of tries.
-    fn choose(&mut self, key: &Key, row: &Row, activity: Activity) -> Option<(RequestFault, u64)> {
-        let is_rare = row.seen * RARITY <= self.median_seen;
-        if self.provoked.is_none() && !self.is_ready(is_rare) {
+    /// True if a fault here would hide the consequences of an earlier fault.
+    fn must_spare(&self, Arrival { link, key, .. }: &Arrival<'_>) -> bool {
+        if let Some((provoked, _)) = &self.provoked {
+            return provoked != *key;
+        }
+        // A request that recently got a fault may be its retry, which must succeed to expose a duplicate
+        // write. For unnamed traffic, only faults that have ended count. All of it shares one key, so one held
+        // connection would otherwise exempt the whole link.
+        let is_named = key.pattern != RequestCounts::UNNAMED;
+        let may_be_retry =
+            self.recent().any(|fault| fault.cause.key == **key && (is_named || fault.ended.is_some()));
+
+        let may_be_exiting = |node: NodeId| {
+            let is_fresh = |fault: &RecentFault| fault.is_within(CRASH_ONLY_REACTION, self.now);
+            self.crash_only.contains(&node)
+                && self.faults.iter().any(|fault| fault.disturbs(node) && is_fresh(fault))
+        };
+        may_be_retry || may_be_exiting(link.from) || may_be_exiting(link.to)
+    }
+
+    /// Returns the most important target that may be hit now, with its number of tries.
+    fn choose(&mut self, arrival: &Arrival<'_>, row: &Row) -> Option<(Target, u64)> {
+        let key = arrival.key;
+        let allowed = row.tries().filter(|(target, tries)| self.allows(arrival, row, *target, *tries));
+        let (here, elsewhere): (Vec<_>, Vec<_>) =
+            allowed.partition(|(target, _)| target.point == arrival.point);
+        let best =
+            here.into_iter().min_by_key(|(target, tries)| (*tries, Rank::of(key, row, *target, *tries)))?;
+
+        // Repeat no fault at a write while its response is untested, or may not have been seen yet.
+        let is_untested = |(target, tries): (Target, u64)| Rank::of(key, row, target, tries).is_some();
+        let has_never_passed = row.seen <= 1 + row.attempts.values().sum::<u64>() && !row.has_response();
+        if arrival.point == Point::Request
+            && row.access.may_write()
+            && !is_untested(best)
+            && (has_never_passed || elsewhere.iter().copied().any(is_untested))
+        {
             return None;
         }
         // Randomly skip requests that couldn't be parsed, such as TLS traffic. Otherwise, the fault would
@@ -249,43 +321,92 @@ impl Planner {
         if key.pattern == RequestCounts::UNNAMED && !self.rng.random_ratio(1, UNNAMED_WEIGHT) {
             return None;
         }
-        let (now, other): (Vec<_>, Vec<_>) =
-            self.armed(key, row).into_iter().partition(|(fault, _)| fault.activity() == activity);
         // If the response needs faults too, let half of the requests pass. Otherwise, the faults on the
-        // request would always come first.
-        if activity == Activity::Request && !other.is_empty() && self.rng.random_ratio(1, 2) {
+        // request would always come first. A write that is seldom seen can't afford to miss a chance.
+        let is_scarce = arrival.follows_pause && is_untested(best);
+        if arrival.point == Point::Request
+            && !elsewhere.is_empty()
+            && !is_scarce
+            && self.rng.random_ratio(1, 2)
+        {
             return None;
         }
-        now.into_iter().min_by_key(|(_, tries)| *tries)
+        Some(best)
     }
 
-    /// Returns the faults that this request still needs in the current round, with their numbers of tries.
-    fn armed(&self, key: &Key, row: &Row) -> Vec<(RequestFault, u64)> {
-        let Some(class) = self.class else { return Vec::new() };
-        let quota = self.rounds[class as usize] * weight(key);
-        row.tries().filter(|(fault, tries)| class.includes(*fault) && *tries < quota).collect()
+    /// True if it is this target's turn, and the rate limits allow its fault.
+    fn allows(&self, arrival: &Arrival<'_>, row: &Row, target: Target, tries: u64) -> bool {
+        let key = arrival.key;
+        let class = Class::of(target.fault);
+        let is_rare = row.seen * RARITY <= self.median_seen;
+        let rank = Rank::of(key, row, target, tries);
+        if self.provoked.is_some() {
+            return rank.is_some() || self.is_in_round(key, target, tries);
+        }
+        if rank.is_some() && arrival.follows_pause {
+            return self.held() < 2 * MAX_HELD;
+        }
+        let Some(urgent) = self.urgency.best() else {
+            return self.is_in_round(key, target, tries) && self.is_ready(class, is_rare);
+        };
+
+        let has_turn = match (rank, self.urgency.best_of(&key.from)) {
+            (Some(rank), Some(best)) => is_rare || rank <= best,
+            // A role without urgent writes can use the time for the first faults at its reads.
+            (_, None) => tries < needed_tries(&key.pattern),
+            (None, Some(_)) => false,
+        };
+        has_turn
+            && class == urgent.class
+            && !self.must_yield(&key.from, class)
+            && self.is_ready(class, is_rare)
+    }
+
+    /// True if another role should get the next fault.
+    fn must_yield(&self, role: &str, class: Class) -> bool {
+        let Some(last) = self.faults.last() else { return false };
+        let waited = match class {
+            Class::Network => self.now.since(last.began),
+            Class::Kills => self.now.since(self.last_busy).saturating_sub(self.kill_gap()),
+        };
+        let is_next = last.cause.key.from != role && self.urgency.best_of(role).is_some();
+        !is_next && waited < TURN_WAIT && self.urgency.has_other_role(role, class)
+    }
+
+    /// True if a target that has had `tries` faults needs another in the current round.
+    fn is_in_round(&self, key: &Key, target: Target, tries: u64) -> bool {
+        let class = Class::of(target.fault);
+        self.turn == Some(class) && tries < self.rounds[class as usize] * weight(key)
     }
 
     /// True if the rate limits allow another fault now. The limits are looser for a rare request.
-    fn is_ready(&self, is_rare: bool) -> bool {
+    fn is_ready(&self, class: Class, is_rare: bool) -> bool {
         let calm = self.now.since(self.last_busy);
-        match self.class {
-            None => false,
-            Some(Class::Kills) if is_rare => {
+        match class {
+            Class::Kills if is_rare => {
                 calm >= RARE_KILL_GAP
-                    && self.recent.iter().all(|fault| fault.plan.fault == RequestFault::Kill)
+                    && self.recent().all(|fault| fault.cause.plan.fault == RequestFault::Kill)
             }
-            Some(Class::Kills) => calm >= cycle(&KILL_GAPS_MS, self.kills_by_role.values().sum()).duration(),
-            Some(Class::Network) if is_rare => self.held() < 2 * MAX_HELD,
-            Some(Class::Network) => {
+            Class::Kills => calm >= self.kill_gap(),
+            Class::Network if is_rare => self.held() < 2 * MAX_HELD,
+            Class::Network => {
                 self.held() < MAX_HELD
-                    && self.recent.iter().all(|fault| self.now >= fault.began.after(NETWORK_GAP))
+                    && self.recent().all(|fault| self.now >= fault.began.after(NETWORK_GAP))
             }
         }
     }
 
+    fn kill_gap(&self) -> Duration {
+        cycle(&KILL_GAPS_MS, self.kills_by_role.values().sum()).duration()
+    }
+
+    /// Returns the faults that are active, or to which the application may still be reacting.
+    fn recent(&self) -> impl Iterator<Item = &RecentFault> {
+        self.faults.iter().filter(|fault| fault.is_within(REACTION, self.now))
+    }
+
     fn held(&self) -> usize {
-        self.recent.iter().filter(|fault| fault.ended.is_none()).count()
+        self.faults.iter().filter(|fault| fault.ended.is_none()).count()
     }
 
     /// Chooses the parameters of a fault that this request has had `tries` times. The first lost request or
@@ -304,40 +425,11 @@ impl Planner {
         Plan { fault, sever, lasting }
     }
 
-    /// Repeats an earlier fault on this request, if that is likely to trigger an error-handling request that
-    /// still needs testing.
-    fn provoke(&mut self, key: &Key, activity: Activity, catalog: &mut Catalog) -> Option<Plan> {
-        let (plan, target) = self.provocations.get(key)?.clone();
-        if plan.fault.activity() != activity || self.provoked.is_some() || !self.is_ready(true) {
-            return None;
-        }
-        let causes = &mut catalog.rows.get_mut(&target)?.causes;
-        causes.provocations += 1;
-        // Halve this cause's score, so that another cause is tried if the expected request doesn't follow. If
-        // it does follow, `note_causes` raises the score again.
-        *causes.scores.get_mut(&(key.clone(), plan))? /= 2;
-        self.provoked = Some((target, self.now.after(plan.lasting.duration() + REACTION)));
-        Some(plan)
-    }
-
-    fn plan_provocations(&mut self, catalog: &Catalog) {
-        self.provocations.clear();
-        for (key, row) in &catalog.rows {
-            if let Some(((cause, plan), _)) = row.causes.scores.iter().max_by_key(|(_, score)| **score)
-                && row.causes.provocations < MAX_PROVOCATIONS
-                && self.now.since(row.last_seen) >= REACTION
-                && !self.armed(key, row).is_empty()
-            {
-                self.provocations.insert(cause.clone(), (*plan, key.clone()));
-            }
-        }
-    }
-
     /// Chooses whether network faults or kills come next, once the current round is over or has taken too
     /// long.
     fn take_turns(&mut self, catalog: &mut Catalog) {
         let idle = self.now.since(self.last_busy.max(self.turn_began));
-        let is_round_over = self.class.is_none_or(|class| idle >= class.idle_timeout());
+        let is_round_over = self.turn.is_none_or(|class| idle >= class.idle_timeout());
         let has_passed_kills_end = self.turn_began < self.kills_end && self.kills_end <= self.now;
         if !is_round_over && !has_passed_kills_end && self.now.since(self.turn_began) < self.max_turn {
             return;
@@ -347,7 +439,7 @@ impl Planner {
         for class in [Class::Network, Class::Kills] {
             let Some(completed) = self.completed_rounds(class, catalog) else { continue };
             let round = &mut self.rounds[class as usize];
-            if is_round_over && self.class == Some(class) {
+            if is_round_over && self.turn == Some(class) {
                 *round += 1;
             }
             // Skip the rounds whose faults have all been injected already, for example by earlier runs.
@@ -360,8 +452,8 @@ impl Planner {
         // Choose the class with the lower round number. On a tie, switch classes.
         let next = candidates
             .into_iter()
-            .min_by_key(|class| (self.rounds[*class as usize], self.class == Some(*class)));
-        self.class = next.or(self.class);
+            .min_by_key(|class| (self.rounds[*class as usize], self.turn == Some(*class)));
+        self.turn = next.or(self.turn);
         self.turn_began = self.now;
         for row in catalog.rows.values_mut() {
             row.causes.provocations = 0;
@@ -371,10 +463,10 @@ impl Planner {
     /// Returns the number of rounds that every recently seen request has completed, or `None` if no fault of
     /// this class applies to those requests.
     fn completed_rounds(&self, class: Class, catalog: &Catalog) -> Option<u64> {
-        let recent = catalog.rows.iter().filter(|(_, row)| self.now.since(row.last_seen) <= RECENT);
+        let recent = catalog.rows.iter().filter(|(_, row)| self.now.since(row.last_seen()) <= RECENT);
         let rounds = recent.filter_map(|(key, row)| {
             row.tries()
-                .filter(|(fault, _)| class.includes(*fault))
+                .filter(|(target, _)| Class::of(target.fault) == class)
                 .map(|(_, tries)| tries / weight(key))
                 .min()
         });

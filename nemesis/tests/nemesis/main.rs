@@ -8,5 +8,6 @@ mod moments;
 mod play;
 mod random_schedules;
 mod recoveries;
+mod request_priorities;
 mod requests;
 mod roles;

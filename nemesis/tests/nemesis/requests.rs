@@ -5,19 +5,21 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use nemesis::{
-    Fault, Faults, Kind, Link, Nemesis, NodeId, Nodes, RequestCounts, RequestFault, RequestHit, RequestTraps,
-    Role, Roles, Schedule, Seen, Sever, Time, Turn, cluster,
+    Access, Fault, Faults, Kind, Link, Nemesis, NodeId, Nodes, RequestCounts, RequestFault, RequestHit,
+    RequestTraps, Role, Roles, Schedule, Seen, Sever, Time, Turn, cluster,
 };
 
-const LINK: Link = Link { from: NodeId(2), to: NodeId(3) };
+pub(super) const LINK: Link = Link { from: NodeId(2), to: NodeId(3) };
+pub(super) const WORKER: Link = Link { from: NodeId(4), to: NodeId(3) };
 const COMMON: [&str; 4] = ["GET /a", "GET /b", "POST /c", "SELECT * FROM d"];
 
 fn roles() -> Roles {
     let app = Role::new("app", cluster(2), &Kind::GENERIC, true);
-    Roles::new(vec![app, Role::new("db", [LINK.to].into(), &[], false)], 0)
+    let db = Role::new("db", [LINK.to].into(), &[], false);
+    Roles::new(vec![app, db, Role::new("worker", [WORKER.from].into(), &Kind::GENERIC, false)], 0)
 }
 
-fn sweep(list: &str) -> Faults {
+pub(super) fn sweep(list: &str) -> Faults {
     Faults::parse(list, &roles(), &Kind::GENERIC).expect("the list is valid")
 }
 
@@ -26,21 +28,21 @@ fn step(fields: &str) -> Schedule {
 }
 
 /// A simulated run, which replaces the real runner and the proxy between the nodes.
-struct Run {
+pub(super) struct Run {
     nemesis: Nemesis,
-    traps: RequestTraps,
+    pub(super) traps: RequestTraps,
     now: Time,
     active: Vec<(Fault, u64)>,
-    hits: Vec<RequestHit>,
+    pub(super) hits: Vec<RequestHit>,
 }
 
 impl Run {
     /// Simulates a run of `seconds` seconds. Calls `application` every 100 ms with the number of the tick.
-    fn play(
+    pub(super) fn play(
         faults: &Faults,
         earlier: &[RequestCounts],
         seconds: u64,
-        application: impl Fn(&mut Run, u64),
+        mut application: impl FnMut(&mut Run, u64),
     ) -> Run {
         let limit = Time::seconds(seconds);
         let nemesis = Nemesis::playing(faults.schedule().cloned().unwrap_or_default(), roles(), 1, limit);
@@ -60,14 +62,23 @@ impl Run {
     }
 
     /// Simulates a request and its response. Returns the fault that was injected into them, if any.
-    fn call(&mut self, name: &str, is_empty: bool) -> Option<RequestFault> {
-        self.traps.on_request(LINK, name).or_else(|| self.traps.on_response(LINK, name, is_empty))?;
+    pub(super) fn call(&mut self, name: &str, is_empty: bool) -> Option<RequestFault> {
+        self.send(LINK, name, Some(is_empty))
+    }
+
+    /// Simulates a message on this link. `is_empty` describes its response, if it has one.
+    pub(super) fn send(&mut self, link: Link, name: &str, is_empty: Option<bool>) -> Option<RequestFault> {
+        let is_read = name.starts_with("GET") || name.starts_with("SELECT");
+        let access = if is_read { Access::Read } else { Access::Write };
+        self.traps
+            .on_request(link, name, access)
+            .or_else(|| self.traps.on_response(link, name, is_empty?))?;
         let hit = self.traps.take_hits().remove(0);
         let Some(fault) = self.nemesis.begin_at_request(&hit, self.now, &Seen::default()) else {
             self.traps.on_release(hit.id);
             return None;
         };
-        assert_eq!(fault.nodes(), Nodes::from([LINK.from]));
+        assert_eq!(fault.nodes(), Nodes::from([link.from]));
         self.traps.confirm(&hit);
         if hit.sever == Some(Sever::Cut) {
             self.traps.on_release(hit.id);
@@ -107,7 +118,6 @@ fn planner_reaches_rare_requests_and_error_handlers() {
     for row in rows {
         assert_eq!(row.faults.values().filter(|times| **times > 0).count(), 4, "{row:?}");
     }
-    assert!(run.hits[..12].iter().all(|hit| hit.fault != RequestFault::Kill));
 
     let saved = Schedule::parse(&run.nemesis.replay(Time::default()), &roles()).unwrap();
     for (step, hit) in saved.steps.iter().zip_eq(&run.hits) {
@@ -173,6 +183,29 @@ fn repeated_step_skips_empty_polls() {
 }
 
 #[test]
+fn step_can_wait_for_an_empty_response() {
+    let faults = step("fault = 'lose-response'\non = { response = 'SET *', empty = true }").into();
+    Run::play(&faults, &[], 2, |run, tick| {
+        assert_eq!(run.call("SET ? NX GET", tick >= 5).is_some(), tick == 5, "tick {tick}");
+    });
+}
+
+#[test]
+fn pattern_with_only_a_url_matches_its_operations() {
+    let is_match = |pattern, name| {
+        let schedule = step(&format!("fault = 'kill'\non = {{ response = '{pattern}' }}"));
+        schedule.steps[0].moment.as_ref().unwrap().matches(name)
+    };
+    assert!(
+        is_match("POST /rpc", "POST /rpc (append)") && is_match("POST /rpc (append)", "POST /rpc (append)")
+    );
+    assert!(
+        !is_match("POST /rpc (list)", "POST /rpc (append)")
+            && !is_match("INSERT INTO t", "INSERT INTO t (a)")
+    );
+}
+
+#[test]
 fn step_waits_until_its_sender_is_up() {
     let faults = step("fault = 'lose-response'\non = { response = '*' }").into();
     Run::play(&faults, &[], 5, |run, tick| {
@@ -196,7 +229,7 @@ fn request_steps_are_written_as_they_were_read() {
     for fields in [
         "fault = 'lose-request'\nsever = 'cut'\non = { request = 'SELECT \\* FROM \"d\"', peer = 'db', nth = 2 }",
         "fault = 'delay-request'\nevery = '5s'\nlasting = '2s'\non = { request = '*' }",
-        "fault = 'kill'\nat = '1s'\non = { response = 'COMMIT *' }",
+        "fault = 'kill'\nat = '1s'\non = { response = 'COMMIT *', empty = true }",
     ] {
         let schedule = step(fields);
         assert_eq!(Schedule::parse(&schedule.to_toml_by_role(&roles()), &roles()), Ok(schedule));
@@ -207,6 +240,7 @@ fn request_steps_are_written_as_they_were_read() {
 fn steps_that_cannot_fire_are_rejected() {
     for (fault, nodes, on, expected) in [
         ("lose-response", "app", "request = '*'", "needs `on = { response"),
+        ("lose-request", "app", "request = '*', empty = true", "`empty` needs `response`"),
         ("pause", "app", "response = '*'", "only `lose-request`"),
         ("kill", "app.one", "response = '*'", "set `nodes` to a role or a list"),
         ("kill", "app", "response = '*', peer = 'app'", "must be different roles"),

@@ -20,6 +20,8 @@ pub(super) struct MomentEntry {
     request: Option<String>,
     response: Option<String>,
     peer: Option<String>,
+    #[serde(default)]
+    empty: bool,
     nth: Option<u64>,
     node: Option<Spanned<String>>,
 }
@@ -32,7 +34,7 @@ impl MomentEntry {
 
 impl Reader<'_> {
     pub(super) fn moment(&self, spanned: &Spanned<MomentEntry>) -> Result<Moment, BadSchedule> {
-        let MomentEntry { sync, rename, write, rare, output, request, response, peer, nth, node } =
+        let MomentEntry { sync, rename, write, rare, output, request, response, peer, empty, nth, node } =
             spanned.get_ref();
         let is_at_request = spanned.get_ref().is_at_request();
         let reject = |problem| Err(self.error(&spanned.span(), problem));
@@ -55,6 +57,9 @@ impl Reader<'_> {
         if pattern.is_empty() {
             return reject("the pattern of `on` is empty; \"*\" matches everything");
         }
+        if *empty && response.is_none() {
+            return reject("`empty` needs `response`");
+        }
         if peer.is_some() && !is_at_request {
             return reject("`peer` needs `request` or `response`");
         }
@@ -72,6 +77,7 @@ impl Reader<'_> {
             nth: nth.unwrap_or(1),
             node,
             peer: peer.clone(),
+            is_empty: *empty,
             max_wait: None,
         })
     }

@@ -70,6 +70,11 @@ impl Nemesis {
         due.map(|due| (due.index, &self.steps[due.index].step))
     }
 
+    /// True if a fault is active that no request has triggered.
+    pub(crate) fn has_timed_fault(&self) -> bool {
+        self.active.iter().any(|begun| !self.is_request_step(self.applied[*begun].step))
+    }
+
     pub(super) fn is_request_step(&self, index: usize) -> bool {
         self.steps[index].step.request_fault().is_some()
     }
@@ -113,6 +118,7 @@ impl Nemesis {
             nth: 1,
             node: None,
             peer: Some(hit.to.clone()),
+            is_empty: hit.is_at_empty,
             max_wait: None,
         });
         let index = self.steps.len();

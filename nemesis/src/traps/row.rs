@@ -1,0 +1,134 @@
+//! The state of one distinct request during a run.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::counts::{Access, Occasions, Point, RequestCounts, Target};
+use super::planner::Causes;
+use crate::{RequestFault, Time};
+
+/// The minimum time between two occasions.
+const OCCASION: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct Row {
+    pub(super) seen: u64,
+    pub(super) access: Access,
+    pub(super) is_background: bool,
+    pub(super) occasions: Occasions,
+    sightings: BTreeMap<Point, Sighting>,
+    /// The faults that the planner should inject.
+    wanted: Vec<RequestFault>,
+    /// The counts of earlier runs.
+    earlier: RequestCounts,
+    injected: BTreeMap<Target, u64>,
+    /// How often the planner has chosen each target. The runner may be unable to inject the fault.
+    pub(super) attempts: BTreeMap<Target, u64>,
+    pub(super) causes: Causes,
+}
+
+/// The most recent occurrence of a request, or of one kind of response to it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sighting {
+    pub(super) time: Time,
+    /// The time on the sender's [work clock](super::planner).
+    pub(super) work_time: Duration,
+    last_occasion: Time,
+}
+
+impl Row {
+    pub(super) fn new(wanted: Vec<RequestFault>, earlier: RequestCounts) -> Row {
+        Row {
+            seen: 0,
+            access: Access::Read,
+            is_background: false,
+            occasions: Occasions::default(),
+            sightings: BTreeMap::new(),
+            wanted,
+            earlier,
+            injected: BTreeMap::new(),
+            attempts: BTreeMap::new(),
+            causes: Causes::default(),
+        }
+    }
+
+    pub(super) fn count_request(&mut self, access: Access, is_background: bool) {
+        self.seen += 1;
+        self.access = self.access.max(access);
+        self.is_background |= is_background;
+    }
+
+    /// Records a request or response. `is_exposed` is true if a fault may hit it.
+    pub(super) fn count_sighting(&mut self, point: Point, time: Time, work_time: Duration, is_exposed: bool) {
+        let mut last_occasion = self.sighting(point).map(|sighting| sighting.last_occasion);
+        // Always count the first sighting, because it shows which faults are possible.
+        if last_occasion.is_none_or(|last| is_exposed && time.since(last) >= OCCASION) {
+            *self.occasions.at_mut(point) += 1;
+            last_occasion = None;
+        }
+        self.sightings
+            .insert(point, Sighting { time, work_time, last_occasion: last_occasion.unwrap_or(time) });
+    }
+
+    pub(super) fn sighting(&self, point: Point) -> Option<Sighting> {
+        self.sightings.get(&point).copied()
+    }
+
+    /// Returns the time of the latest request.
+    pub(super) fn last_seen(&self) -> Time {
+        self.sighting(Point::Request).map_or_default(|sighting| sighting.time)
+    }
+
+    pub(super) fn has_response(&self) -> bool {
+        self.has_content() || self.occasions.empty_response > 0
+    }
+
+    /// True if this request has had a non-empty response.
+    pub(super) fn has_content(&self) -> bool {
+        self.occasions.response > 0
+    }
+
+    pub(super) fn count_fault(&mut self, target: Target) {
+        *self.injected.entry(target).or_default() += 1;
+    }
+
+    /// Takes back a fault whose consequences were hidden, so that it is tried again.
+    pub(super) fn discount_fault(&mut self, target: Target) {
+        if let Some(times) = self.injected.get_mut(&target) {
+            *times = times.saturating_sub(1);
+        }
+    }
+
+    /// Returns each target that the planner should hit, with its total count in this run and earlier runs.
+    pub(super) fn tries(&self) -> impl Iterator<Item = (Target, u64)> {
+        let targets = self.wanted.iter().flat_map(|fault| self.occasions.targets(*fault, self.access));
+        targets.map(|target| (target, self.earlier.tries(target) + self.injected.get(&target).unwrap_or(&0)))
+    }
+
+    pub(super) fn absorb(&mut self, other: Row) {
+        self.seen += other.seen;
+        self.access = self.access.max(other.access);
+        self.is_background |= other.is_background;
+        self.occasions.add(other.occasions);
+        self.sightings.extend(other.sightings);
+        for (target, times) in other.injected {
+            *self.injected.entry(target).or_default() += times;
+        }
+    }
+
+    /// Returns this run's counts, without the roles and the name.
+    pub(super) fn counts(&self) -> RequestCounts {
+        let Row { seen, access, is_background, occasions, .. } = *self;
+        let mut counts = RequestCounts { seen, access, is_background, occasions, ..RequestCounts::default() };
+        for fault in &self.wanted {
+            counts.request(*fault);
+        }
+        for (Target { fault, point }, times) in &self.injected {
+            *counts.faults.entry(fault.name().to_owned()).or_default() += times;
+            if *point == Point::EmptyResponse {
+                counts.faults_at_empty.insert(fault.name().to_owned(), *times);
+            }
+        }
+        counts
+    }
+}

@@ -1,0 +1,194 @@
+//! Tests which requests `--nemesis requests` hits first, which it spares, and which gaps it reports.
+
+use itertools::Itertools as _;
+use nemesis::{Link, RequestCounts, RequestFault, RequestHit};
+
+use crate::requests::{LINK, Run, WORKER, sweep};
+
+fn required_gaps(run: &Run) -> Vec<String> {
+    let rows = run.traps.counts();
+    let gaps = rows.iter().flat_map(RequestCounts::gaps).filter(|gap| gap.is_required);
+    gaps.map(|gap| format!("{} at {}", gap.fault.name(), gap.request.name)).collect()
+}
+
+fn pair(hit: &RequestHit) -> (&str, RequestFault) {
+    (&hit.name, hit.fault)
+}
+
+/// A worker that exits after every fault, except one at its handler's write.
+struct CrashOnlyWorker {
+    /// The number of ticks that a restart takes.
+    downtime: u64,
+    /// True if the runner notices the exits.
+    is_supervised: bool,
+    /// The requests of each startup.
+    checks: &'static [&'static str],
+    /// The tick at which the current process starts.
+    start: u64,
+    crashes: u64,
+}
+
+impl CrashOnlyWorker {
+    fn tick(&mut self, run: &mut Run, tick: u64) {
+        let mut requests = Vec::new();
+        if tick == self.start {
+            requests.extend(self.checks);
+            if self.crashes > 0 {
+                requests.push("POST /requeue");
+            }
+        }
+        if tick >= self.start {
+            requests.extend(["GET /next", "GET /schedules"]);
+        }
+        if tick >= self.start + 5 && tick.is_multiple_of(2) {
+            requests.extend(["POST /receipts", "POST /finish"]);
+        }
+        for name in requests {
+            let Some(fault) = run.send(WORKER, name, Some(false)) else { continue };
+            if name != "POST /receipts" || fault == RequestFault::Kill {
+                self.crashes += 1;
+                self.start = tick + self.downtime;
+                if self.is_supervised {
+                    run.traps.on_exit(WORKER.from);
+                }
+                return;
+            }
+        }
+    }
+}
+
+#[test]
+fn crash_only_worker_gets_faults_at_its_writes_but_not_at_its_startup() {
+    const CHECKS: &[&str] = &["GET /schema/tables", "POST /migrate", "GET /schema/views"];
+    for (downtime, is_supervised, checks) in
+        [(20, true, CHECKS), (20, false, CHECKS), (100, true, CHECKS), (20, true, &[])]
+    {
+        let mut worker = CrashOnlyWorker { downtime, is_supervised, checks, start: 15, crashes: 0 };
+        let run = Run::play(&sweep("requests"), &[], 40 + 2 * downtime, |run, tick| worker.tick(run, tick));
+        let case = format!("{downtime}, {is_supervised}: {:?}", run.hits.iter().map(pair).collect_vec());
+
+        assert!(run.traps.counts().iter().all(|row| !CHECKS.contains(&row.name.as_str())), "{case}");
+        let writes = run.hits.iter().take_while(|hit| hit.name.starts_with("POST"));
+        assert_eq!(writes.map(pair).unique().count(), 3 * 4, "{case}");
+    }
+}
+
+#[test]
+fn no_fault_is_repeated_while_a_write_is_untested() {
+    let run = Run::play(&sweep("requests"), &[], 120, |run, _| {
+        for number in 0..10 {
+            run.call(&format!("GET /{number}"), false);
+            run.call(&format!("POST /{number}"), false);
+        }
+    });
+    let first = &run.hits[..40];
+    assert!(first.iter().all(|hit| hit.name.starts_with("POST")));
+    assert!(first.iter().map(pair).all_unique());
+    assert_eq!(required_gaps(&run), [""; 0]);
+}
+
+#[test]
+fn roles_take_turns() {
+    let run = Run::play(&sweep("lose-request"), &[], 20, |run, _| {
+        for (link, number) in [LINK, WORKER].into_iter().cartesian_product(0..5) {
+            run.send(link, &format!("POST /{number}"), Some(false));
+        }
+    });
+    assert!(run.hits[..10].iter().tuple_windows().all(|(one, next)| one.from != next.from));
+}
+
+#[test]
+fn idle_polls_come_after_the_work_of_clients() {
+    let run = Run::play(&sweep("lose-response"), &[], 10, |run, _| {
+        run.call("UPDATE jobs RETURNING id", true);
+        run.call("POST /orders", false);
+    });
+    itertools::assert_equal(
+        run.hits[..2].iter().map(|hit| &hit.name),
+        ["POST /orders", "UPDATE jobs RETURNING id"],
+    );
+}
+
+#[test]
+fn rare_write_gets_every_fault_among_common_ones() {
+    let run = Run::play(&sweep("requests"), &[], 120, |run, tick| {
+        for name in ["POST /a", "POST /b", "GET /c"] {
+            run.call(name, false);
+        }
+        if tick % 250 == 0 {
+            run.call("POST /rare", false);
+        }
+    });
+    let rare = run.hits.iter().filter(|hit| hit.name == "POST /rare");
+    assert_eq!(rare.map(pair).unique().count(), 4);
+}
+
+#[test]
+fn only_writes_lose_both_their_empty_and_their_other_responses() {
+    let mut empty_hits = Vec::new();
+    Run::play(&sweep("lose-response"), &[], 20, |run, tick| {
+        let is_empty = tick % 7 == 0;
+        for name in ["GET job", "SET ? NX GET"] {
+            if run.call(name, is_empty).is_some() && is_empty {
+                empty_hits.push(name);
+            }
+        }
+    });
+    itertools::assert_equal(empty_hits.into_iter().unique(), ["SET ? NX GET"]);
+}
+
+#[test]
+fn common_writes_of_the_requested_sender_are_required() {
+    // The run is too short for more than a few faults.
+    let run = Run::play(&sweep("kill-at-response:app,lose-request:app"), &[], 7, |run, tick| {
+        run.send(WORKER, "POST /other", Some(false));
+        for number in 0..30 {
+            run.call(&format!("GET /{number}"), false);
+            run.call(&format!("POST /{number}"), false);
+            run.send(LINK, &format!("PUBLISH {number}"), None);
+        }
+        if tick == 69 {
+            for _ in 0..100 {
+                run.call("POST /burst", false);
+            }
+        }
+    });
+    let gaps = required_gaps(&run);
+    assert!(gaps.contains(&"kill at POST /7".to_owned()), "{gaps:?}");
+    assert!(gaps.iter().any(|gap| gap.starts_with("lose-request at PUBLISH")), "{gaps:?}");
+    for optional in ["GET", "other", "burst", "kill at PUBLISH"] {
+        assert!(gaps.iter().all(|gap| !gap.contains(optional)), "{optional}: {gaps:?}");
+    }
+    assert!(run.traps.counts().iter().any(|row| row.name == "POST /burst" && row.gaps().count() == 2));
+}
+
+#[test]
+fn faults_that_a_crash_may_have_hidden_are_repeated() {
+    let run = Run::play(&sweep("lose-request"), &[], 12, |run, tick| {
+        run.call("POST /a", false);
+        run.call("POST /b", false);
+        if tick == 34 {
+            assert_eq!(required_gaps(run).len() + run.hits.len(), 2);
+            run.traps.on_exit(LINK.from);
+            assert!(run.traps.counts().iter().all(|row| row.faults["lose-request"] == 0));
+        }
+    });
+    assert_eq!(required_gaps(&run), [""; 0]);
+    assert!(run.hits.len() <= 5, "a crash-only node gets one fault at a time");
+}
+
+#[test]
+fn link_without_requests_is_listed() {
+    let run = Run::play(&sweep("requests"), &[], 5, |run, _| {
+        run.traps.on_data(LINK);
+        run.traps.on_data(WORKER);
+        run.call("GET /a", false);
+        run.send(Link::new(WORKER.to, WORKER.from), "NOTIFY jobs", None);
+    });
+    let rows = run.traps.counts();
+    let rows = rows.iter().map(|row| (row.from.as_str(), row.name.as_str(), row.faults.len()));
+    itertools::assert_equal(
+        rows,
+        [("app", "GET /a", 4), ("db", "NOTIFY jobs", 2), ("worker", RequestCounts::PLACEHOLDER, 0)],
+    );
+}
