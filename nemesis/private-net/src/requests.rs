@@ -14,12 +14,12 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::time::Duration;
 
-use nemesis::{Link, RequestTraps};
+use nemesis::{Access, Link, RequestTraps};
 
 pub use self::excerpt::Excerpt;
 use self::excerpt::Exchanges;
 use crate::frame::{ACK, FIN, Ports, RST, SYN, Segment};
-use crate::naming::Conversation;
+use crate::naming::{Conversation, Endpoints, EventKind};
 
 /// The maximum number of connections to track. At the limit, the least recently used connection is evicted,
 /// preferring those that aren't fully open.
@@ -58,6 +58,7 @@ pub(crate) struct Follower {
     pub(crate) traps: RequestTraps,
     redact: Redact,
     connections: BTreeMap<ConnectionId, Connection>,
+    endpoints: BTreeMap<Link, Endpoints>,
     /// The connections that request traps are holding, by hit ID. A hit is one triggering of a trap.
     pub(crate) held: BTreeMap<u64, ConnectionId>,
     /// The bytes captured from each trapped request whose connection has been released, by hit ID.
@@ -72,12 +73,13 @@ struct Connection {
     conversation: Conversation,
     exchanges: Exchanges,
     state: State,
+    has_data: bool,
     last_used: Duration,
 }
 
 enum State {
     Open,
-    Held { frames: Vec<Frame>, reset: Frame },
+    Held { frames: Vec<Frame>, reset: Frame, is_push: bool },
     Reset,
 }
 
@@ -114,6 +116,7 @@ impl Follower {
             traps,
             redact,
             connections: BTreeMap::new(),
+            endpoints: BTreeMap::new(),
             held: BTreeMap::new(),
             excerpts: BTreeMap::new(),
             next_cleanup: LINGER,
@@ -145,26 +148,32 @@ impl Follower {
         // retransmit it along with the missing segment.
         let stream = if is_from_client { &mut connection.client } else { &mut connection.server };
         let Some(data) = stream.accept(segment) else { return Decision::Drop("dropped: out of order") };
-        let names = match data {
+        if !data.is_empty() && !mem::replace(&mut connection.has_data, true) {
+            self.traps.on_data(id.0);
+        }
+        let events = match data {
             [] => Vec::new(),
-            _ if is_from_client => connection.conversation.client_sent(data),
+            _ if is_from_client => connection.conversation.client_sent(now, data),
             // Ignore responses once the client has closed its side, because it is no longer waiting for them.
             _ if connection.client.is_closed => Vec::new(),
-            _ => connection.conversation.server_sent(data),
+            _ => connection.conversation.server_sent(now, data),
         };
-        connection.exchanges.record(is_from_client, data, names.last());
-        let hit = names.into_iter().find_map(|name| {
-            let name = (self.redact)(&name);
-            if is_from_client {
-                self.traps.on_request(id.0, &name)
-            } else {
-                self.traps.on_response(id.0, &name, connection.conversation.response_was_empty())
-            }
+        connection.exchanges.record(is_from_client, data, &events);
+        let hit = events.iter().find_map(|event| {
+            let name = (self.redact)(&event.name);
+            let hit = match event.kind {
+                EventKind::Request(access) => self.traps.on_request(id.0, &name, access),
+                EventKind::Response { is_empty } => self.traps.on_response(id.0, &name, is_empty),
+                // For the traps, a push is a request from the server to the client.
+                EventKind::Message => self.traps.on_request(link, &name, Access::Unknown),
+            };
+            Some((hit?, event.kind))
         });
 
-        if let Some(hit) = hit {
+        if let Some((hit, kind)) = hit {
             let reset = (link, segment.abort(segment.data.len() - data.len()));
-            connection.state = State::Held { frames: vec![(link, frame.to_vec())], reset };
+            let is_push = kind == EventKind::Message && !is_from_client;
+            connection.state = State::Held { frames: vec![(link, frame.to_vec())], reset, is_push };
             self.held.insert(hit, id);
             return Decision::Held;
         }
@@ -182,7 +191,9 @@ impl Follower {
         self.traps.on_release(hit);
         connection.last_used = now;
         let next = if how == Release::Resume { State::Open } else { State::Reset };
-        let State::Held { frames, reset } = mem::replace(&mut connection.state, next) else { return None };
+        let State::Held { frames, reset, is_push } = mem::replace(&mut connection.state, next) else {
+            return None;
+        };
         if self.excerpts.len() < MAX_EXCERPTS {
             // Add the other held frames to the excerpt, because a body can follow its headers in a later
             // frame. Work on a copy, because these frames are recorded again if the connection resumes.
@@ -190,9 +201,9 @@ impl Follower {
             let direction = reset.0;
             let later = frames.iter().skip(1).filter(|(link, _)| *link == direction);
             for segment in later.filter_map(|(_, frame)| Segment::parse(frame)) {
-                exchanges.record(direction == id.0, segment.data, None);
+                exchanges.record(direction == id.0, segment.data, &[]);
             }
-            self.excerpts.insert(hit, exchanges.into_excerpt());
+            self.excerpts.insert(hit, exchanges.into_excerpt(is_push));
         }
         Some((frames, reset))
     }
@@ -209,9 +220,10 @@ impl Follower {
             initial_sequence,
             client: Stream::default(),
             server: Stream::default(),
-            conversation: Conversation::default(),
+            conversation: Conversation::new(self.endpoints.entry(id.0).or_default().clone()),
             exchanges: Exchanges::default(),
             state: State::Open,
+            has_data: false,
             last_used: now,
         };
         self.connections.insert(id, connection);

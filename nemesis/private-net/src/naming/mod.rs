@@ -4,13 +4,14 @@
 //! Each distinct name is another fault target to test. Logins, `BEGIN`, `PING` and the like get no name,
 //! because a fault there has the same effect as a fault at the next request.
 //!
-//! The first byte selects a parser for HTTP/1, PostgreSQL, MySQL or Redis. The parsers use bounded memory,
-//! and their names don't depend on how the stream is split into segments. After anything unexpected,
-//! including TLS, the connection is *opaque*: the first data after each response counts as one unnamed
-//! request.
+//! The first bytes select a parser for HTTP, PostgreSQL, MySQL, Redis or AMQP. The parsers use bounded
+//! memory, and their names don't depend on how the stream is split into segments. After anything unexpected,
+//! including TLS, the connection is [`opaque`].
 
+mod amqp;
 mod http;
 mod mysql;
+mod opaque;
 mod postgres;
 mod redis;
 mod sql;
@@ -20,85 +21,161 @@ mod stream;
 mod tests;
 mod values;
 
-use stream::{Parser, Responses};
+use std::mem;
+use std::time::Duration;
+
+use nemesis::Access;
+
+pub(crate) use self::http::Endpoints;
+use self::opaque::Opaque;
+use self::stream::Parser;
 
 /// The name of every request that can't be parsed.
 const UNNAMED: &str = nemesis::RequestCounts::UNNAMED;
+/// The first bytes of the protocols that could be mistaken for HTTP/1.
+const HTTP2_OPENING: &[u8] = b"PRI ";
+const AMQP_OPENING: &[u8] = b"AMQP";
+/// A sender that pauses for this long has finished its message, so a parser that still hasn't recognized the
+/// protocol never will.
+const RECOGNITION_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The requests and responses of one TCP connection, followed from its first byte.
-#[derive(Debug, Default)]
-pub(crate) struct Conversation {
-    state: State,
-    response_was_empty: bool,
+/// A point in a conversation at which a fault can be injected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Event {
+    /// The name of the request or message. A response has the name of its request.
+    pub(crate) name: String,
+    pub(crate) kind: EventKind,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EventKind {
+    Request(Access),
+    /// An empty response has no content, such as nil or zero rows. The request may still have had an effect.
+    Response {
+        is_empty: bool,
+    },
+    /// A message from either side that may get no response, such as a publish or a notification.
+    Message,
+}
+
+impl Event {
+    fn request(name: String, access: Access) -> Event {
+        Event { name, kind: EventKind::Request(access) }
+    }
+
+    fn response(name: String, is_empty: bool) -> Event {
+        Event { name, kind: EventKind::Response { is_empty } }
+    }
+
+    fn message(name: String) -> Event {
+        Event { name: values::limit_length(name), kind: EventKind::Message }
+    }
+}
+
+/// The requests and responses of one TCP connection, followed from its first byte.
+#[derive(Debug)]
+pub(crate) struct Conversation {
+    state: State,
+    endpoints: Endpoints,
+    first_data: Option<Duration>,
+}
+
+#[derive(Debug)]
 enum State {
-    #[default]
-    New,
+    /// The client's bytes so far, which are too few to select a parser.
+    Opening(Vec<u8>),
     Parsing(Box<dyn Parser>),
-    OpaqueIdle,
-    OpaqueAwaitingResponse,
+    Opaque(Opaque),
 }
 
 impl Conversation {
-    /// Parses the next bytes from the client, and returns the names of the requests in them.
+    /// Starts a conversation. All connections on a link should share their `endpoints`.
+    pub(crate) fn new(endpoints: Endpoints) -> Conversation {
+        Conversation { state: State::Opening(Vec::new()), endpoints, first_data: None }
+    }
+
+    /// Parses the next bytes from the client.
     ///
     /// A request that spans several TCP segments is reported once. It is reported early enough that dropping
     /// these bytes keeps the server from executing it.
-    pub(crate) fn client_sent(&mut self, bytes: &[u8]) -> Vec<String> {
-        let mut names = Vec::new();
-        let Some(first) = bytes.first() else { return names };
-        if matches!(self.state, State::New) {
-            self.state = match first {
-                0 => State::Parsing(Box::<postgres::Postgres>::default()),
-                b'*' => State::Parsing(Box::<redis::Redis>::default()),
-                b'A'..=b'Z' => State::Parsing(Box::<http::Http>::default()),
-                _ => State::OpaqueIdle,
-            };
+    pub(crate) fn client_sent(&mut self, now: Duration, bytes: &[u8]) -> Vec<Event> {
+        self.check_recognition(now);
+        let mut events = Vec::new();
+        let result = match &mut self.state {
+            State::Opening(opening) => {
+                let opening = [opening, bytes].concat();
+                let is_ambiguous = |other: &[u8]| other.len() > opening.len() && other.starts_with(&opening);
+                if is_ambiguous(HTTP2_OPENING) || is_ambiguous(AMQP_OPENING) {
+                    self.state = State::Opening(opening);
+                    return events;
+                }
+                self.state = self.select_by_client(&opening);
+                return self.client_sent(now, &opening);
+            }
+            State::Parsing(parser) => parser.client_sent(bytes, &mut events),
+            State::Opaque(opaque) => return Vec::from_iter(opaque.client_sent(now)),
+        };
+        if result.is_err() {
+            let mut opaque = Opaque::default();
+            events.extend(opaque.client_sent(now));
+            self.state = State::Opaque(opaque);
         }
-        if let State::Parsing(parser) = &mut self.state
-            && parser.client_sent(bytes, &mut names).is_err()
-        {
-            self.state = State::OpaqueIdle;
-        }
-        if matches!(self.state, State::OpaqueIdle) {
-            self.state = State::OpaqueAwaitingResponse;
-            names.push(UNNAMED.to_owned());
-        }
-        names
+        events
     }
 
-    /// Parses the next bytes from the server, and returns the names of the requests that they respond to.
+    /// Parses the next bytes from the server.
     ///
     /// A response that spans several TCP segments is reported once, at the segment that shows that the
     /// request was executed.
-    pub(crate) fn server_sent(&mut self, bytes: &[u8]) -> Vec<String> {
-        self.response_was_empty = false;
-        if bytes.is_empty() {
-            return Vec::new();
+    pub(crate) fn server_sent(&mut self, now: Duration, bytes: &[u8]) -> Vec<Event> {
+        self.check_recognition(now);
+        let mut events = Vec::new();
+        let result = match &mut self.state {
+            // Only MySQL and HTTP/2 let the server speak first. Both begin with a small length, which is
+            // big-endian only in HTTP/2.
+            State::Opening(opening) => {
+                let opening = mem::take(opening);
+                self.state = State::Parsing(if bytes.first() == Some(&0) {
+                    Box::new(http::Http2::new(self.endpoints.clone()))
+                } else {
+                    Box::<mysql::Mysql>::default()
+                });
+                if !opening.is_empty() {
+                    events = self.client_sent(now, &opening);
+                }
+                events.extend(self.server_sent(now, bytes));
+                return events;
+            }
+            State::Parsing(parser) => parser.server_sent(bytes, &mut events),
+            State::Opaque(opaque) => return Vec::from_iter(opaque.server_sent(now)),
+        };
+        if result.is_err() {
+            self.state = State::Opaque(Opaque::after_response(now));
         }
-        // MySQL is the only supported protocol in which the server speaks first.
-        if matches!(self.state, State::New) {
-            self.state = State::Parsing(Box::<mysql::Mysql>::default());
-        }
-        let mut responses = Responses::default();
-        if let State::Parsing(parser) = &mut self.state
-            && parser.server_sent(bytes, &mut responses).is_err()
-        {
-            self.state = State::OpaqueIdle;
-        }
-        if matches!(self.state, State::OpaqueAwaitingResponse) {
-            self.state = State::OpaqueIdle;
-            responses.push(UNNAMED.to_owned(), false);
-        }
-        self.response_was_empty = responses.empty > 0 && responses.empty == responses.names.len();
-        responses.names
+        events
     }
 
-    /// True if the last [`Self::server_sent`] reported at least one response, and all of them were empty,
-    /// such as nil or zero rows.
-    pub(crate) fn response_was_empty(&self) -> bool {
-        self.response_was_empty
+    fn select_by_client(&self, opening: &[u8]) -> State {
+        let endpoints = self.endpoints.clone();
+        State::Parsing(match opening {
+            _ if opening.starts_with(HTTP2_OPENING) => Box::new(http::Http2::new(endpoints)),
+            _ if opening.starts_with(AMQP_OPENING) => Box::<amqp::Amqp>::default(),
+            [0, ..] => Box::<postgres::Postgres>::default(),
+            [b'*', ..] => Box::<redis::Redis>::default(),
+            [b'A'..=b'Z', ..] => Box::new(http::Http::new(endpoints)),
+            _ => return State::Opaque(Opaque::default()),
+        })
+    }
+
+    /// Gives up on a parser that is still waiting for the end of its first message. Otherwise a one-way
+    /// stream in an unknown protocol could stay invisible.
+    fn check_recognition(&mut self, now: Duration) {
+        let first_data = *self.first_data.get_or_insert(now);
+        if let State::Parsing(parser) = &self.state
+            && !parser.is_recognized()
+            && now >= first_data + RECOGNITION_TIMEOUT
+        {
+            self.state = State::Opaque(Opaque::default());
+        }
     }
 }

@@ -9,8 +9,9 @@
 use std::collections::VecDeque;
 
 use super::sql::Dialect;
-use super::statement::{Prepared, Request, Session, Statement};
-use super::stream::{ParseError, Parser, Reader, Responses, bytes_at, enqueue, require};
+use super::statement::{Prepared, Request, Session, Statement, Text};
+use super::stream::{MAX_PREFIX, ParseError, Parser, Reader, bytes_at, enqueue, require, take};
+use super::{Event, EventKind};
 
 const CLIENT_COMPRESS: u32 = 1 << 5;
 const CLIENT_PROTOCOL_41: u32 = 1 << 9;
@@ -18,6 +19,7 @@ const CLIENT_SSL: u32 = 1 << 11;
 const CLIENT_DEPRECATE_EOF: u32 = 1 << 24;
 const CLIENT_ZSTD: u32 = 1 << 26;
 const CLIENT_QUERY_ATTRIBUTES: u32 = 1 << 27;
+const STATUS_IN_TRANSACTION: u16 = 1;
 const STATUS_NO_BACKSLASH_ESCAPES: u16 = 1 << 9;
 
 const COM_QUIT: u8 = 0x01;
@@ -35,6 +37,8 @@ const LOCAL_INFILE: u8 = 0xfb;
 const EOF: u8 = 0xfe;
 const ERROR: u8 = 0xff;
 
+/// The length of a packet's length and sequence number.
+const HEADER: usize = 4;
 /// A payload of this length continues in the next packet.
 const MAX_PAYLOAD: usize = 0xff_ffff;
 /// MariaDB's ID for the statement that was prepared last. It lets a client prepare and execute in one round
@@ -73,7 +77,7 @@ struct Command {
 }
 
 impl Parser for Mysql {
-    fn client_sent(&mut self, mut input: &[u8], names: &mut Vec<String>) -> Result<(), ParseError> {
+    fn client_sent(&mut self, mut input: &[u8], events: &mut Vec<Event>) -> Result<(), ParseError> {
         require(self.phase != Phase::Greeting)?;
         while let Some(packet) = self.client.read(&mut input) {
             if self.phase == Phase::Login {
@@ -83,13 +87,13 @@ impl Parser for Mysql {
                 )?;
                 self.phase = Phase::Commands;
             } else if packet.sequence == 0 {
-                self.on_command(&packet, names)?;
+                self.on_command(&packet, events)?;
             }
         }
         Ok(())
     }
 
-    fn server_sent(&mut self, mut input: &[u8], responses: &mut Responses) -> Result<(), ParseError> {
+    fn server_sent(&mut self, mut input: &[u8], events: &mut Vec<Event>) -> Result<(), ParseError> {
         // Count down the metadata packets of a result set, to detect whether it has no rows. The count isn't
         // kept between calls, so an empty result is only detected within one TCP segment.
         let mut packets_before_rows: Option<usize> = None;
@@ -102,13 +106,22 @@ impl Parser for Mysql {
             if self.phase == Phase::Greeting {
                 self.on_greeting(&packet)?;
             } else if begins_response {
-                packets_before_rows = self.on_response(&packet.payload, responses)?;
+                packets_before_rows = self.on_response(&packet.payload, events)?;
             } else if let Some(count) = packets_before_rows {
-                responses.empty += usize::from(count == 0 && ends_rows);
+                if count == 0
+                    && ends_rows
+                    && let Some(response) = events.last_mut()
+                {
+                    response.kind = EventKind::Response { is_empty: true };
+                }
                 packets_before_rows = count.checked_sub(1);
             }
         }
         Ok(())
+    }
+
+    fn is_recognized(&self) -> bool {
+        self.phase != Phase::Greeting
     }
 }
 
@@ -131,20 +144,26 @@ impl Mysql {
     }
 
     fn on_status(&mut self, status: [u8; 2]) {
-        let backslash_escapes = u16::from_le_bytes(status) & STATUS_NO_BACKSLASH_ESCAPES == 0;
+        let status = u16::from_le_bytes(status);
+        if status & STATUS_IN_TRANSACTION == 0 {
+            self.session.on_idle();
+        }
+        let backslash_escapes = status & STATUS_NO_BACKSLASH_ESCAPES == 0;
         self.dialect = Dialect { is_mysql: true, backslash_escapes };
     }
 
-    fn on_command(&mut self, packet: &Packet, names: &mut Vec<String>) -> Result<(), ParseError> {
+    fn on_command(&mut self, packet: &Packet, events: &mut Vec<Event>) -> Result<(), ParseError> {
         let (&kind, body) = packet.payload.split_first().ok_or(ParseError)?;
+        let is_truncated = HEADER + packet.payload.len() == MAX_PREFIX;
+        let text = Text { bytes: body, dialect: self.dialect, is_truncated };
         let mut prepares = None;
         match kind {
             COM_QUERY => {
-                let text = if self.has(CLIENT_QUERY_ATTRIBUTES) { skip_attributes(body)? } else { body };
-                self.session.execute_text(text, self.dialect);
+                let bytes = if self.has(CLIENT_QUERY_ATTRIBUTES) { skip_attributes(body)? } else { body };
+                self.session.execute_text(Text { bytes, ..text });
             }
             COM_STMT_PREPARE => {
-                let statement = Statement::parse(body, self.dialect);
+                let statement = Statement::parse(text);
                 self.statements.insert(&LAST_PREPARED, statement.clone());
                 prepares = Some(statement);
             }
@@ -168,7 +187,7 @@ impl Mysql {
         let request = self.session.end_request();
         let command = Command { response_sequence: packet.next_sequence, request: request.clone(), prepares };
         enqueue(&mut self.pending, command)?;
-        names.extend(request.map(|request| request.name));
+        events.extend(request.as_ref().map(Request::event));
         Ok(())
     }
 
@@ -177,25 +196,29 @@ impl Mysql {
     fn on_response(
         &mut self,
         mut payload: &[u8],
-        responses: &mut Responses,
+        events: &mut Vec<Event>,
     ) -> Result<Option<usize>, ParseError> {
         let command = self.pending.pop_front().ok_or(ParseError)?;
         let (&kind, mut body) = payload.split_first().ok_or(ParseError)?;
         require(kind != LOCAL_INFILE)?;
 
         let mut changed_nothing = false;
+        let mut status = None;
         if kind == OK {
             if let Some(statement) = command.prepares {
                 self.statements.insert(&bytes_at::<4>(body, 0)?, statement);
             } else {
                 changed_nothing = take_integer(&mut body)? == 0;
                 let _last_insert_id = take_integer(&mut body)?;
-                self.on_status(bytes_at(body, 0)?);
+                status = Some(bytes_at(body, 0)?);
             }
         }
-        let Some(request) = command.request else { return Ok(None) };
-        responses.push(request.name, request.counts_rows && changed_nothing);
-        if matches!(kind, OK | EOF | ERROR) || !request.counts_rows {
+        let counts_rows = command.request.as_ref().is_some_and(|request| request.counts_rows);
+        events.extend(command.request.map(|request| self.session.respond(request, !changed_nothing)));
+        if let Some(status) = status {
+            self.on_status(status);
+        }
+        if matches!(kind, OK | EOF | ERROR) || !counts_rows {
             return Ok(None);
         }
 
@@ -239,12 +262,6 @@ fn skip_attributes(mut body: &[u8]) -> Result<&[u8], ParseError> {
     Ok(body)
 }
 
-fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Result<&'a [u8], ParseError> {
-    let (taken, rest) = bytes.split_at_checked(count).ok_or(ParseError)?;
-    *bytes = rest;
-    Ok(taken)
-}
-
 /// Takes a length-encoded integer.
 fn take_integer(bytes: &mut &[u8]) -> Result<usize, ParseError> {
     let width = match take(bytes, 1)?[0] {
@@ -277,9 +294,9 @@ struct Packet {
 impl Packets {
     fn read(&mut self, input: &mut &[u8]) -> Option<Packet> {
         loop {
-            let [length @ .., sequence] = self.reader.header::<4>(input)?;
+            let [length @ .., sequence] = self.reader.header::<HEADER>(input)?;
             let length = little_endian(&length);
-            let payload = self.reader.message(input, 4 + length)?.split_off(4);
+            let payload = self.reader.message(input, HEADER + length)?.split_off(HEADER);
             let next_sequence = sequence.wrapping_add(1);
             let packet = match self.unfinished.take() {
                 Some(first) => Packet { next_sequence, ..first },

@@ -5,14 +5,17 @@
 //! after them.
 //!
 //! A pipeline is one request, even if the client uses `Flush` to read some results before it sends `Sync`.
+//! A notification is a message from the server, such as `NOTIFY jobs`.
 
 use std::collections::VecDeque;
 use std::mem;
 
 use super::sql::Dialect;
-use super::statement::{Prepared, Request, Session, Statement};
-use super::stream::{ParseError, Parser, Reader, Responses, bytes_at, enqueue, require};
+use super::statement::{Prepared, Request, Session, Statement, Text};
+use super::stream::{MAX_PREFIX, ParseError, Parser, Reader, bytes_at, enqueue, require};
+use super::{Event, values};
 
+const CANCEL_REQUEST: u32 = 80_877_102;
 const SSL_REQUEST: u32 = 80_877_103;
 const GSS_REQUEST: u32 = 80_877_104;
 const MAX_STARTUP_LENGTH: usize = 10_000;
@@ -24,6 +27,7 @@ pub(super) struct Postgres {
     client: Reader,
     server: Reader,
     phase: Phase,
+    recognized: bool,
     dialect: Dialect,
     session: Session,
     statements: Prepared,
@@ -54,18 +58,18 @@ enum Boundary {
 }
 
 impl Parser for Postgres {
-    fn client_sent(&mut self, mut input: &[u8], names: &mut Vec<String>) -> Result<(), ParseError> {
+    fn client_sent(&mut self, mut input: &[u8], events: &mut Vec<Event>) -> Result<(), ParseError> {
         while !input.is_empty() {
             if self.phase != Phase::Messages {
                 self.read_startup(&mut input)?;
             } else if let Some(message) = read_message(&mut self.client, &mut input)? {
-                self.on_client_message(message[0], &message[HEADER..], names)?;
+                self.on_client_message(message[0], &message[HEADER..], events)?;
             }
         }
         Ok(())
     }
 
-    fn server_sent(&mut self, mut input: &[u8], responses: &mut Responses) -> Result<(), ParseError> {
+    fn server_sent(&mut self, mut input: &[u8], events: &mut Vec<Event>) -> Result<(), ParseError> {
         if self.phase == Phase::EncryptionRequested {
             self.phase = Phase::Startup;
             return require(input == b"N");
@@ -83,15 +87,24 @@ impl Parser for Postgres {
                 // `ReadyForQuery`.
                 b'E' => {
                     if let Some(request) = self.pending.front_mut().and_then(Option::take) {
-                        responses.push(request.name, false);
+                        events.push(self.session.respond(request, true));
                     }
                 }
                 // A `ReadyForQuery` message, which ends the response to the oldest pending request.
                 b'Z' => {
                     let has_rows = mem::take(&mut self.has_rows);
                     if let Some(request) = self.pending.pop_front().ok_or(ParseError)? {
-                        responses.push(request.name, request.counts_rows && !has_rows);
+                        events.push(self.session.respond(request, has_rows));
                     }
+                    if body == b"I" {
+                        self.session.on_idle();
+                    }
+                }
+                // A `NotificationResponse` message. The channel follows the sender's process ID.
+                b'A' => {
+                    let channel = body.get(4..).ok_or(ParseError)?.split(|&byte| byte == 0).next();
+                    let channel = String::from_utf8_lossy(channel.unwrap_or_default());
+                    events.push(Event::message(format!("NOTIFY {}", values::remove_from_key(&channel))));
                 }
                 // A `ParameterStatus` message. Track whether backslashes are escapes in string literals.
                 b'S' => {
@@ -107,6 +120,10 @@ impl Parser for Postgres {
         }
         Ok(())
     }
+
+    fn is_recognized(&self) -> bool {
+        self.recognized
+    }
 }
 
 impl Postgres {
@@ -115,12 +132,14 @@ impl Postgres {
         let Some(header) = self.client.header::<8>(input) else { return Ok(()) };
         let length = u32::from_be_bytes(bytes_at(&header, 0)?) as usize;
         let version = u32::from_be_bytes(bytes_at(&header, 4)?);
-        let wants_encryption = matches!(version, SSL_REQUEST | GSS_REQUEST);
-        require((8..=MAX_STARTUP_LENGTH).contains(&length) && (wants_encryption || version >> 16 == 3))?;
+        let is_special = matches!(version, SSL_REQUEST | GSS_REQUEST | CANCEL_REQUEST);
+        require((8..=MAX_STARTUP_LENGTH).contains(&length) && (is_special || version >> 16 == 3))?;
 
         let Some(message) = self.client.message(input, length) else { return Ok(()) };
-        if wants_encryption {
-            self.phase = Phase::EncryptionRequested;
+        self.recognized = true;
+        // A cancel request gets no name. It has a connection of its own, and no response.
+        if is_special {
+            self.phase = if version == CANCEL_REQUEST { Phase::Startup } else { Phase::EncryptionRequested };
             return Ok(());
         }
         // Require the `user` parameter, because other protocols can begin with the same eight bytes. A Kafka
@@ -134,19 +153,23 @@ impl Postgres {
         &mut self,
         kind: u8,
         body: &[u8],
-        names: &mut Vec<String>,
+        events: &mut Vec<Event>,
     ) -> Result<(), ParseError> {
         let mut strings = body.split(|&byte| byte == 0);
         let first = strings.next().unwrap_or_default();
         let second = strings.next().unwrap_or_default();
+        let is_truncated = HEADER + body.len() == MAX_PREFIX;
+        let dialect = self.dialect;
         match kind {
             // A simple `Query` message, which is a complete request.
             b'Q' => {
-                self.session.execute_text(first, self.dialect);
-                self.end_request(Boundary::Query, names)?;
+                self.session.execute_text(Text { bytes: first, dialect, is_truncated });
+                self.end_request(Boundary::Query, events)?;
             }
             // The `Parse`, `Bind`, `Execute` and `Close` messages of the extended query protocol.
-            b'P' => self.statements.insert(first, Statement::parse(second, self.dialect)),
+            b'P' => {
+                self.statements.insert(first, Statement::parse(Text { bytes: second, dialect, is_truncated }))
+            }
             b'B' => self.portals.insert(first, self.statements.get(second)),
             b'E' => self.session.execute(self.portals.get(first)),
             b'C' => match first {
@@ -157,7 +180,7 @@ impl Postgres {
             // A `Sync` or `FunctionCall` message ends a request, except for the extra `Sync` after `COPY`
             // data.
             b'S' if self.last_boundary == Boundary::IgnoredSync => self.last_boundary = Boundary::Sync,
-            b'S' | b'F' => self.end_request(Boundary::Sync, names)?,
+            b'S' | b'F' => self.end_request(Boundary::Sync, events)?,
             // After `CopyDone` or `CopyFail`, expect a second `Sync` for the same request.
             b'c' | b'f' if self.last_boundary == Boundary::Sync && !self.pending.is_empty() => {
                 self.last_boundary = Boundary::IgnoredSync;
@@ -167,11 +190,11 @@ impl Postgres {
         Ok(())
     }
 
-    fn end_request(&mut self, boundary: Boundary, names: &mut Vec<String>) -> Result<(), ParseError> {
+    fn end_request(&mut self, boundary: Boundary, events: &mut Vec<Event>) -> Result<(), ParseError> {
         self.last_boundary = boundary;
         let request = self.session.end_request();
         enqueue(&mut self.pending, request.clone())?;
-        names.extend(request.map(|request| request.name));
+        events.extend(request.as_ref().map(Request::event));
         Ok(())
     }
 }

@@ -1,13 +1,16 @@
 //! Names Redis requests by command and first key, in RESP2 and RESP3.
 //!
 //! Commands between `MULTI` and `EXEC` are only queued, so they form one request, such as
-//! `EXEC after LPUSH jobs, INCR count`. Pushes and published messages are not responses.
+//! `EXEC after LPUSH jobs, INCR count`. Published messages and other pushes are named by their type and
+//! channel, such as `message news`.
 
 use std::collections::VecDeque;
 use std::mem;
 
-use super::stream::{ParseError, Parser, Reader, Responses, decimal, enqueue, require};
-use super::values;
+use nemesis::Access;
+
+use super::stream::{ParseError, Parser, Reader, decimal, enqueue, require};
+use super::{Event, values};
 
 /// The maximum number of words to keep per command. A script call is named after the argument that follows
 /// its keys, so the limit must leave room for many keys.
@@ -16,6 +19,16 @@ const MAX_WORD_LENGTH: usize = 256;
 /// The maximum number of commands to include in a transaction's name.
 const MAX_QUEUED_NAMES: usize = 3;
 
+/// The commands that never change data. Scripts are missing, except for their read-only variants.
+const READ_COMMANDS: &str = "BITCOUNT BITFIELD_RO BITPOS DBSIZE DUMP EVALSHA_RO EVAL_RO EXISTS EXPIRETIME \
+    FCALL_RO FT.SEARCH GEODIST GEOHASH GEOPOS GEORADIUSBYMEMBER_RO GEORADIUS_RO GEOSEARCH GET GETBIT \
+    GETRANGE HEXISTS HGET HGETALL HKEYS HLEN HMGET HPTTL HRANDFIELD HSCAN HSTRLEN HTTL HVALS JSON.GET \
+    JSON.MGET KEYS LASTSAVE LCS LINDEX LLEN LPOS LRANGE MGET OBJECT PEXPIRETIME PFCOUNT PTTL PUBSUB \
+    RANDOMKEY ROLE SCAN SCARD SDIFF SINTER SINTERCARD SISMEMBER SMEMBERS SMISMEMBER SORT_RO SRANDMEMBER \
+    SSCAN STRLEN SUBSTR SUNION TIME TTL TYPE XINFO XLEN XPENDING XRANGE XREAD XREVRANGE ZCARD ZCOUNT ZDIFF \
+    ZINTER ZINTERCARD ZLEXCOUNT ZMSCORE ZRANDMEMBER ZRANGE ZRANGEBYLEX ZRANGEBYSCORE ZRANK ZREVRANGE \
+    ZREVRANGEBYLEX ZREVRANGEBYSCORE ZREVRANK ZSCAN ZSCORE ZUNION";
+
 #[derive(Debug, Default)]
 pub(super) struct Redis {
     client: Elements,
@@ -23,16 +36,28 @@ pub(super) struct Redis {
     /// True once a command has shown that this is Redis.
     recognized: bool,
     words: Vec<String>,
-    /// The names of the commands since `MULTI`.
-    queued: Option<Vec<String>>,
-    pending: VecDeque<Option<String>>,
+    /// The names of the commands since `MULTI`, and their combined access.
+    queued: Option<(Vec<String>, Access)>,
+    /// The name and access of each command that awaits a response, if it has a name.
+    pending: VecDeque<Option<(String, Access)>>,
     has_subscribed: bool,
-    /// True if the next element will show whether the current array is a response or a published message.
-    array_is_ambiguous: bool,
+    expected: Expected,
+}
+
+/// The meaning of the server's next element within an array or push.
+#[derive(Debug, Default)]
+enum Expected {
+    #[default]
+    Content,
+    /// The element shows whether the array is a published message or a response.
+    MessageType,
+    PushType,
+    /// The element is the channel or pattern of a published message of this type.
+    Channel(String),
 }
 
 impl Parser for Redis {
-    fn client_sent(&mut self, mut input: &[u8], names: &mut Vec<String>) -> Result<(), ParseError> {
+    fn client_sent(&mut self, mut input: &[u8], events: &mut Vec<Event>) -> Result<(), ParseError> {
         while let Some(element) = self.client.read(&mut input)? {
             let expected = if element.is_root { b'*' } else { b'$' };
             require(element.kind == expected)?;
@@ -41,41 +66,56 @@ impl Parser for Redis {
             }
             if self.client.remaining == 0 {
                 self.recognized = true;
-                self.on_command(names)?;
+                self.on_command(events)?;
             }
         }
         Ok(())
     }
 
-    fn server_sent(&mut self, mut input: &[u8], responses: &mut Responses) -> Result<(), ParseError> {
+    fn server_sent(&mut self, mut input: &[u8], events: &mut Vec<Event>) -> Result<(), ParseError> {
         require(self.recognized)?;
         while let Some(element) = self.server.read(&mut input)? {
-            if self.has_subscribed && element.is_root && element.kind == b'*' && !element.is_empty {
-                self.array_is_ambiguous = true;
-                continue;
-            }
-            let is_response = if mem::take(&mut self.array_is_ambiguous) {
-                !matches!(element.text.as_str(), "message" | "pmessage" | "smessage")
-                    && !element.text.ends_with("subscribe")
-            } else {
-                element.is_root && element.kind != b'>'
-            };
-            if is_response && let Some(name) = self.pending.pop_front().ok_or(ParseError)? {
-                responses.push(name, element.is_root && element.is_empty);
+            match (mem::take(&mut self.expected), element.text.as_str()) {
+                (Expected::Content, _) if !element.is_root => {}
+                (Expected::Content, _) => match element.kind {
+                    b'>' if element.is_empty => {}
+                    b'>' => self.expected = Expected::PushType,
+                    b'*' if self.has_subscribed && !element.is_empty => self.expected = Expected::MessageType,
+                    _ => self.on_response(&element, events)?,
+                },
+                (Expected::Channel(kind), channel) => {
+                    events.push(Event::message(format!("{kind} {}", values::remove_from_key(channel))));
+                }
+                (_, "message" | "pmessage" | "smessage") => self.expected = Expected::Channel(element.text),
+                (_, kind) if kind.ends_with("subscribe") => {}
+                (Expected::PushType, kind) => events.push(Event::message(values::remove_from_key(kind))),
+                (Expected::MessageType, _) => self.on_response(&element, events)?,
             }
         }
         Ok(())
+    }
+
+    fn is_recognized(&self) -> bool {
+        self.recognized
     }
 }
 
 impl Redis {
-    fn on_command(&mut self, names: &mut Vec<String>) -> Result<(), ParseError> {
+    fn on_response(&mut self, element: &Element, events: &mut Vec<Event>) -> Result<(), ParseError> {
+        let Some((name, access)) = self.pending.pop_front().ok_or(ParseError)? else { return Ok(()) };
+        // A write that finds nothing to do often returns 0, as in `SETNX` or `ZREM`.
+        let is_zero = element.kind == b':' && element.text == "0" && access != Access::Read;
+        events.push(Event::response(name, element.is_root && (element.is_empty || is_zero)));
+        Ok(())
+    }
+
+    fn on_command(&mut self, events: &mut Vec<Event>) -> Result<(), ParseError> {
         let words = mem::take(&mut self.words);
         let (command, arguments) = words.split_first().ok_or(ParseError)?;
         require(!command.is_empty() && command.bytes().all(|byte| byte.is_ascii_graphic()))?;
         let command = command.to_ascii_uppercase();
 
-        let mut name = None;
+        let mut request = None;
         match command.as_str() {
             // Stop parsing, because responses no longer pair up with commands after these commands.
             "MONITOR" | "SYNC" | "PSYNC" => return Err(ParseError),
@@ -87,28 +127,37 @@ impl Redis {
             }
             "ASKING" | "AUTH" | "COMMAND" | "ECHO" | "HELLO" | "INFO" | "PING" | "QUIT" | "READONLY"
             | "REPLCONF" | "SCRIPT" | "SELECT" | "UNWATCH" | "WATCH" => {}
-            "MULTI" => self.queued = Some(Vec::new()),
+            "MULTI" => self.queued = Some((Vec::new(), Access::Read)),
             "DISCARD" | "RESET" => self.queued = None,
             "EXEC" => {
-                if let Some(queued) = self.queued.take()
+                if let Some((queued, access)) = self.queued.take()
                     && !queued.is_empty()
                 {
-                    name = Some(format!("EXEC after {}", queued.join(", ")));
+                    request = Some((format!("EXEC after {}", queued.join(", ")), access));
                 }
             }
-            _ => name = Some(command_name(&command, arguments)),
+            _ => request = Some((command_name(&command, arguments), command_access(&command))),
         }
-        if let Some(queued) = &mut self.queued
-            && let Some(name) = name.take()
-            && queued.len() < MAX_QUEUED_NAMES
-            && !queued.contains(&name)
+        if let Some((queued, queued_access)) = &mut self.queued
+            && let Some((name, access)) = request.take()
         {
-            queued.push(name);
+            *queued_access = access.max(*queued_access);
+            if queued.len() < MAX_QUEUED_NAMES && !queued.contains(&name) {
+                queued.push(name);
+            }
         }
-        let name = name.map(values::limit_length);
-        enqueue(&mut self.pending, name.clone())?;
-        names.extend(name);
+        let request = request.map(|(name, access)| (values::limit_length(name), access));
+        enqueue(&mut self.pending, request.clone())?;
+        events.extend(request.map(|(name, access)| Event::request(name, access)));
         Ok(())
+    }
+}
+
+fn command_access(command: &str) -> Access {
+    match command {
+        "EVAL" | "EVALSHA" | "FCALL" => Access::Unknown,
+        _ if READ_COMMANDS.split(' ').any(|read| read == command) => Access::Read,
+        _ => Access::Write,
     }
 }
 
@@ -170,7 +219,7 @@ struct Element {
     is_root: bool,
     /// True for nil, and for an aggregate without elements.
     is_empty: bool,
-    /// The beginning of a bulk string.
+    /// The beginning of a string, or the digits of a number.
     text: String,
 }
 
@@ -196,7 +245,10 @@ impl Elements {
                 self.remaining = self.remaining.checked_add(children).ok_or(ParseError)?;
                 element.is_empty = count == 0;
             }
-            _ => require(b"+-:_,#(".contains(&kind))?,
+            b'+' | b':' => {
+                element.text = String::from_utf8_lossy(&rest[..rest.len().min(MAX_WORD_LENGTH)]).into()
+            }
+            _ => require(b"-_,#(".contains(&kind))?,
         }
         Ok(Some(element))
     }

@@ -3,8 +3,11 @@
 //! Lists collapse too, so `IN (1, 2)` and `IN ($1)` both become `IN (?)`. The text may be truncated anywhere.
 //! A literal or comment that never ends covers the rest of the text.
 
-use std::mem;
+mod access;
 
+use std::iter;
+
+pub(super) use self::access::access;
 use super::values;
 
 /// The lexical rules of a connection. The default is PostgreSQL's.
@@ -15,32 +18,37 @@ pub(super) struct Dialect {
 }
 
 #[derive(Clone, Copy)]
-enum Token<'a> {
+pub(super) enum Token<'a> {
     Space,
     Value,
     Word(&'a str),
     Symbol(char),
 }
 
-/// Returns the shape of each statement in the text.
-pub(super) fn shapes(text: &[u8], dialect: Dialect) -> Vec<String> {
-    let text = String::from_utf8_lossy(text);
-    let mut rest: &str = &text;
-    let mut statements = Vec::new();
+/// Returns the tokens of each statement in the text.
+pub(super) fn statements(mut text: &str, dialect: Dialect) -> Vec<Vec<Token<'_>>> {
+    let tokens = iter::from_fn(|| {
+        let (token, rest) = next_token(text, dialect)?;
+        text = rest;
+        Some(token)
+    });
+    let tokens: Vec<Token<'_>> = tokens.collect();
+    let statements = tokens.split(|token| matches!(token, Token::Symbol(';')));
+    let is_blank = |statement: &[Token<'_>]| statement.iter().all(|token| matches!(token, Token::Space));
+    statements.filter(|statement| !is_blank(statement)).map(<[_]>::to_vec).collect()
+}
+
+pub(super) fn shape(statement: &[Token<'_>]) -> String {
     let mut shape = Shape::default();
-    while let Some((token, after)) = next_token(rest, dialect) {
-        rest = after;
+    for &token in statement {
         match token {
             Token::Space => shape.push_space(),
             Token::Value => shape.push_value(),
             Token::Word(word) => shape.push_word(word),
-            Token::Symbol(';') => statements.push(mem::take(&mut shape).finish()),
             Token::Symbol(symbol) => shape.push_symbol(symbol),
         }
     }
-    statements.push(shape.finish());
-    statements.retain(|statement| !statement.is_empty());
-    statements
+    shape.finish()
 }
 
 /// Shortens a normalized statement to fit the maximum name length. Column lists are elided first, because the

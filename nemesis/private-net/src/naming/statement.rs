@@ -2,11 +2,15 @@
 //!
 //! All commits look alike, so a commit is named after its transaction's last write, or else its last read.
 //! A request with several statements gets one name: its first commit, or else its first write or read.
+//! The access of a request or a commit covers all of its statements, whichever one gives the name.
 
 use std::collections::BTreeMap;
+use std::mem;
 
-use super::UNNAMED;
-use super::sql::{self, Dialect};
+use nemesis::Access;
+
+use super::sql::{self, Dialect, Token};
+use super::{Event, UNNAMED};
 
 /// The maximum number of prepared statements to track per connection. Drivers usually cache a few hundred.
 const MAX_PREPARED: usize = 2048;
@@ -26,31 +30,49 @@ pub(super) enum Statement {
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) name: String,
-    /// True if a row count of zero means that the request found nothing. This is false for `COMMIT` or
-    /// `CALL`.
+    pub(super) access: Access,
+    /// True if a row count of zero makes the response empty. This is false for `CALL`, for example.
     pub(super) counts_rows: bool,
-    effect: Effect,
+    rank: Rank,
 }
 
-/// The effect of a statement, in increasing order of importance.
+/// The priority of a statement in naming a request, in increasing order. Saved schedules contain the names,
+/// so the rank must not change when [`sql::access`] learns more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Effect {
+enum Rank {
     Read,
     Write,
     Commit,
 }
 
+/// The SQL of one protocol message.
+#[derive(Clone, Copy)]
+pub(super) struct Text<'a> {
+    pub(super) bytes: &'a [u8],
+    pub(super) dialect: Dialect,
+    pub(super) is_truncated: bool,
+}
+
+impl Text<'_> {
+    fn statements(self) -> Vec<Statement> {
+        let text = String::from_utf8_lossy(self.bytes);
+        let statements = sql::statements(&text, self.dialect);
+        statements.iter().map(|tokens| Statement::from_tokens(tokens, self.is_truncated)).collect()
+    }
+}
+
 impl Statement {
     /// Parses the text of a prepared statement.
-    pub(super) fn parse(text: &[u8], dialect: Dialect) -> Statement {
-        sql::shapes(text, dialect).first().map_or(Statement::Ignored, |shape| Statement::from_shape(shape))
+    pub(super) fn parse(text: Text<'_>) -> Statement {
+        text.statements().into_iter().next().unwrap_or(Statement::Ignored)
     }
 
-    fn from_shape(shape: &str) -> Statement {
+    fn from_tokens(tokens: &[Token<'_>], is_truncated: bool) -> Statement {
+        let shape = sql::shape(tokens);
         let upper = shape.to_ascii_uppercase();
         let words: Vec<&str> = upper.split([' ', '(', ')', '=']).filter(|word| !word.is_empty()).collect();
-        let effect = match words.as_slice() {
-            ["COMMIT" | "ROLLBACK", "PREPARED", ..] | ["PREPARE", "TRANSACTION", ..] => Effect::Commit,
+        let rank = match words.as_slice() {
+            ["COMMIT" | "ROLLBACK", "PREPARED", ..] | ["PREPARE", "TRANSACTION", ..] => Rank::Commit,
             ["COMMIT" | "END", ..] => return Statement::Commit,
             ["BEGIN" | "START" | "ROLLBACK" | "ABORT", ..] | ["SET", "AUTOCOMMIT", ..]
                 if !words.contains(&"TO") =>
@@ -58,13 +80,16 @@ impl Statement {
                 return Statement::Reset;
             }
             _ if is_ignored(&words) => return Statement::Ignored,
-            ["SELECT" | "FETCH" | "DECLARE" | "MOVE" | "WITH", ..] if !has_write_clause(&words) => {
-                Effect::Read
-            }
-            _ => Effect::Write,
+            ["SELECT" | "FETCH" | "DECLARE" | "MOVE" | "WITH", ..] if !has_write_clause(&words) => Rank::Read,
+            _ => Rank::Write,
         };
-        let counts_rows = matches!(words.as_slice(), ["SELECT" | "FETCH" | "WITH" | "UPDATE" | "DELETE", ..]);
-        Statement::Named(Request { name: sql::name(shape), counts_rows, effect })
+        let counts_rows = matches!(
+            words.as_slice(),
+            ["SELECT" | "FETCH" | "WITH" | "INSERT" | "UPDATE" | "DELETE" | "MERGE", ..]
+        );
+        // The missing part of a text may write.
+        let access = sql::access(tokens).max(if is_truncated { Access::Unknown } else { Access::Read });
+        Statement::Named(Request { name: sql::name(&shape), access, counts_rows, rank })
     }
 }
 
@@ -105,12 +130,14 @@ fn has_write_clause(words: &[&str]) -> bool {
 pub(super) struct Session {
     transaction: Option<Request>,
     request: Option<Request>,
+    /// True if a response in the current transaction has shown that a write may have changed something.
+    has_changes: bool,
 }
 
 impl Session {
-    pub(super) fn execute_text(&mut self, text: &[u8], dialect: Dialect) {
-        for shape in sql::shapes(text, dialect) {
-            self.execute(Statement::from_shape(&shape));
+    pub(super) fn execute_text(&mut self, text: Text<'_>) {
+        for statement in text.statements() {
+            self.execute(statement);
         }
     }
 
@@ -126,25 +153,60 @@ impl Session {
                 let Some(last) = self.transaction.take() else { return };
                 Request {
                     name: format!("COMMIT after {}", last.name),
-                    counts_rows: false,
-                    effect: Effect::Commit,
+                    counts_rows: last.counts_rows && last.access != Access::Read,
+                    rank: Rank::Commit,
+                    ..last
                 }
             }
             Statement::Named(request) => {
-                if self.transaction.as_ref().is_none_or(|last| request.effect >= last.effect) {
-                    self.transaction = Some(request.clone());
-                }
+                self.transaction = Some(match self.transaction.take() {
+                    Some(last) if last.rank > request.rank => last.including(&request),
+                    Some(last) => request.clone().including(&last),
+                    None => request.clone(),
+                });
                 request
             }
         };
-        if self.request.as_ref().is_none_or(|first| request.effect > first.effect) {
-            self.request = Some(request);
-        }
+        self.request = Some(match self.request.take() {
+            Some(first) if first.rank >= request.rank => first.including(&request),
+            Some(first) => request.including(&first),
+            None => request,
+        });
     }
 
     /// Ends the current request, and returns it if it has a name.
     pub(super) fn end_request(&mut self) -> Option<Request> {
         self.request.take()
+    }
+
+    /// Returns the event for the response to a request. The response to a commit is empty if the responses to
+    /// all of its writes were, so that an idle poll's commit differs from the commit that claims a job.
+    pub(super) fn respond(&mut self, request: Request, has_rows: bool) -> Event {
+        let mut is_empty = request.counts_rows && !has_rows;
+        if request.rank == Rank::Commit {
+            is_empty &= !mem::take(&mut self.has_changes);
+        } else if request.access != Access::Read {
+            self.has_changes |= !is_empty;
+        }
+        Event::response(request.name, is_empty)
+    }
+
+    /// Records that the server has reported that no transaction is open.
+    pub(super) fn on_idle(&mut self) {
+        self.has_changes = false;
+    }
+}
+
+impl Request {
+    /// Keeps the name, and adds the effects of another statement.
+    fn including(mut self, other: &Request) -> Request {
+        self.access = self.access.max(other.access);
+        self.counts_rows &= other.counts_rows || other.access == Access::Read;
+        self
+    }
+
+    pub(super) fn event(&self) -> Event {
+        Event::request(self.name.clone(), self.access)
     }
 }
 
@@ -166,8 +228,9 @@ impl Prepared {
             Some(statement) => statement.clone(),
             None => Statement::Named(Request {
                 name: UNNAMED.to_owned(),
+                access: Access::Unknown,
                 counts_rows: false,
-                effect: Effect::Read,
+                rank: Rank::Read,
             }),
         }
     }

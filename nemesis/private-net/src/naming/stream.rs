@@ -5,9 +5,11 @@ use std::fmt::Debug;
 use std::mem;
 use std::str::FromStr;
 
+use super::Event;
+
 /// The number of leading bytes to keep of each message. It is large because an ORM's column list can put
 /// `FROM` several kilobytes into a statement.
-const MAX_PREFIX: usize = 16 * 1024;
+pub(super) const MAX_PREFIX: usize = 16 * 1024;
 /// The maximum number of requests that can await a response. A connection with a deeper pipeline is no longer
 /// parsed.
 const MAX_PENDING: usize = 4096;
@@ -18,23 +20,10 @@ pub(super) struct ParseError;
 
 /// A streaming parser for both directions of a connection. It is not called again after an error.
 pub(super) trait Parser: Debug + Send + Sync {
-    fn client_sent(&mut self, input: &[u8], names: &mut Vec<String>) -> Result<(), ParseError>;
-    fn server_sent(&mut self, input: &[u8], responses: &mut Responses) -> Result<(), ParseError>;
-}
-
-/// The responses found in one TCP segment, each identified by the name of its request.
-#[derive(Default)]
-pub(super) struct Responses {
-    pub(super) names: Vec<String>,
-    /// The number of responses that are known to be empty.
-    pub(super) empty: usize,
-}
-
-impl Responses {
-    pub(super) fn push(&mut self, name: String, is_empty: bool) {
-        self.names.push(name);
-        self.empty += usize::from(is_empty);
-    }
+    fn client_sent(&mut self, input: &[u8], events: &mut Vec<Event>) -> Result<(), ParseError>;
+    fn server_sent(&mut self, input: &[u8], events: &mut Vec<Event>) -> Result<(), ParseError>;
+    /// True once the bytes have shown that the connection uses this parser's protocol.
+    fn is_recognized(&self) -> bool;
 }
 
 /// Reassembles a message from TCP segments. Keeps only the first `MAX_PREFIX` bytes, and counts the rest.
@@ -83,6 +72,18 @@ pub(super) fn enqueue<T>(pending: &mut VecDeque<T>, request: T) -> Result<(), Pa
 
 pub(super) fn require(condition: bool) -> Result<(), ParseError> {
     if condition { Ok(()) } else { Err(ParseError) }
+}
+
+pub(super) fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Result<&'a [u8], ParseError> {
+    bytes.split_off(..count).ok_or(ParseError)
+}
+
+/// Takes as many of the `remaining` bytes as have arrived, and subtracts their number.
+pub(super) fn take_up_to<'a>(input: &mut &'a [u8], remaining: &mut usize) -> &'a [u8] {
+    let (taken, rest) = input.split_at(input.len().min(*remaining));
+    *remaining -= taken.len();
+    *input = rest;
+    taken
 }
 
 pub(super) fn decimal<T: FromStr>(digits: &[u8]) -> Result<T, ParseError> {

@@ -1,4 +1,4 @@
-//! Removes values from URL paths and Redis keys, and limits the length of names.
+//! Removes values from URL paths, keys and identifiers, and limits the length of names.
 //!
 //! No syntax marks a value in a path, so this keeps what looks like a word and replaces the rest with `?`.
 //! A value that looks like a word, as in `/users/alice`, stays in the name.
@@ -11,16 +11,26 @@ const WORD_SEPARATORS: [char; 3] = ['-', '_', '.'];
 
 /// Replaces the values in a path or key. For example, `cart:17:items` becomes `cart:?:items`.
 pub(super) fn remove_from_key(key: &str) -> String {
+    remove_values(key, is_word)
+}
+
+/// Replaces the values in the name of an operation. Such a name rarely has values, so it keeps words that a
+/// key would lose, such as `AmazonSQS` or `listObjectsV2`.
+pub(super) fn remove_from_identifier(name: &str) -> String {
+    remove_values(name, |piece| is_word(piece) || is_identifier(piece))
+}
+
+fn remove_values(key: &str, is_word: fn(&str) -> bool) -> String {
     let mut shape = String::new();
     for part in key.split_inclusive(SEGMENT_SEPARATORS) {
         let segment = part.trim_end_matches(SEGMENT_SEPARATORS);
-        shape.push_str(&remove_from_segment(segment));
+        shape.push_str(&remove_from_segment(segment, is_word));
         shape.push_str(&part[segment.len()..]);
     }
     shape
 }
 
-fn remove_from_segment(segment: &str) -> String {
+fn remove_from_segment(segment: &str, is_word: fn(&str) -> bool) -> String {
     // Emails and encoded text are values, even though they contain words.
     if !segment.chars().all(|c| c.is_ascii_alphanumeric() || WORD_SEPARATORS.contains(&c)) {
         return "?".to_owned();
@@ -62,6 +72,16 @@ pub(super) fn is_word(text: &str) -> bool {
     let inner_capitals = bytes.iter().skip(1).filter(|byte| byte.is_ascii_uppercase()).count();
     let is_pronounceable = bytes.split(|byte| b"aeiouyAEIOUY".contains(byte)).all(|run| run.len() <= 5);
     !is_hex && is_pronounceable && (is_acronym || inner_capitals * 3 < bytes.len())
+}
+
+fn is_identifier(text: &str) -> bool {
+    let count = |class: fn(&u8) -> bool| text.bytes().filter(class).count();
+    let capitals = count(u8::is_ascii_uppercase);
+    let digits = count(u8::is_ascii_digit);
+    let is_hex = count(u8::is_ascii_hexdigit) == text.len() && text.len() > 3;
+    // Half of the letters in a random token are capitals, or else none are.
+    let has_words = capitals > 0 && (text.len() <= 12 || capitals * 3 <= text.len());
+    text.starts_with(char::is_alphabetic) && text.len() <= 64 && digits <= 2 && has_words && !is_hex
 }
 
 fn is_version(text: &str) -> bool {

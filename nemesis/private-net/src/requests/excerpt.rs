@@ -2,8 +2,11 @@
 //! an order ID, in a request that a fault affected.
 //!
 //! An exchange ends when the client sends again after a response, so pipelined requests form one exchange.
+//! A message that may get no response always starts a new exchange. The server's pushes are kept separately.
 
 use std::mem;
+
+use crate::naming::{Event, EventKind};
 
 /// The maximum number of bytes to keep of a request, and of its response.
 const MAX_BYTES: usize = 2048;
@@ -33,26 +36,40 @@ struct Exchange {
 pub(super) struct Exchanges {
     current: Exchange,
     previous: Exchange,
+    /// The server's bytes since the start of its latest push.
+    push: Vec<u8>,
 }
 
 impl Exchanges {
-    /// Adds the next bytes of one direction, and the name that was parsed from them.
-    pub(super) fn record(&mut self, is_from_client: bool, data: &[u8], name: Option<&String>) {
-        if is_from_client && !data.is_empty() && !self.current.response.is_empty() {
+    /// Adds the next bytes of one direction, and the events that were parsed from them.
+    pub(super) fn record(&mut self, is_from_client: bool, data: &[u8], events: &[Event]) {
+        let is_message = |event: &Event| event.kind == EventKind::Message;
+        let has_message = events.iter().any(is_message);
+        if !is_from_client {
+            if has_message {
+                self.push.clear();
+            }
+            append(&mut self.push, data);
+            if has_message && events.iter().all(is_message) {
+                return;
+            }
+        } else if has_message || (!data.is_empty() && !self.current.response.is_empty()) {
             let finished = mem::take(&mut self.current);
             if finished.name.is_some() {
                 self.previous = finished;
             }
         }
-        if name.is_some() {
-            self.current.name = name.cloned();
+        if let Some(event) = events.last() {
+            self.current.name = Some(event.name.clone());
         }
-        let bytes = if is_from_client { &mut self.current.request } else { &mut self.current.response };
-        bytes.extend(data.iter().take(MAX_BYTES - bytes.len()));
+        append(if is_from_client { &mut self.current.request } else { &mut self.current.response }, data);
     }
 
-    pub(super) fn into_excerpt(self) -> Excerpt {
-        let Exchanges { current, previous } = self;
+    pub(super) fn into_excerpt(self, is_push: bool) -> Excerpt {
+        let Exchanges { current, previous, push } = self;
+        if is_push {
+            return Excerpt(push);
+        }
         let mut parts = vec![current.request, current.response];
         // A `COMMIT` contains no data, so include the previous exchange if the commit is named after it.
         // Compare by prefix, because the name may have been truncated.
@@ -65,18 +82,25 @@ impl Exchanges {
     }
 }
 
+fn append(bytes: &mut Vec<u8>, data: &[u8]) {
+    bytes.extend(data.iter().take(MAX_BYTES - bytes.len()));
+}
+
 #[cfg(test)]
 mod tests {
+    use nemesis::Access;
+
     use super::*;
 
     fn excerpt(requests: &[(&str, &str)]) -> Vec<u8> {
         let mut exchanges = Exchanges::default();
         for &(name, data) in requests {
-            exchanges.record(true, data.as_bytes(), Some(&name.to_owned()));
-            exchanges.record(false, b"ok", None);
-            exchanges.record(true, b"", None);
+            let request = Event { name: name.to_owned(), kind: EventKind::Request(Access::Write) };
+            exchanges.record(true, data.as_bytes(), &[request]);
+            exchanges.record(false, b"ok", &[]);
+            exchanges.record(true, b"", &[]);
         }
-        exchanges.into_excerpt().0
+        exchanges.into_excerpt(false).0
     }
 
     #[test]
@@ -85,6 +109,15 @@ mod tests {
         assert_eq!(excerpt(&[("INSERT", "a"), ("INSERT", "b")]), b"b\nok");
         assert_eq!(excerpt(&[("INSERT", "a"), ("INSERT", "b"), commit]), b"c\nok\nb\nok");
         assert_eq!(excerpt(&[("SELECT", "a"), commit]), b"c\nok");
+    }
+
+    #[test]
+    fn message_without_a_response_excludes_earlier_messages() {
+        let mut exchanges = Exchanges::default();
+        for data in [b"a", b"b"] {
+            exchanges.record(true, data, &[Event { name: "publish".to_owned(), kind: EventKind::Message }]);
+        }
+        assert_eq!(exchanges.into_excerpt(false).0, b"b\n");
     }
 
     #[test]

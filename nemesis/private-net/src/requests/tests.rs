@@ -29,10 +29,10 @@ impl Output for Arrivals {
 }
 
 /// Returns a switch with one open connection, and a trap for this fault.
-fn switch_with(fault: &str, on: &str) -> Switch {
+fn switch_with(fault: &str, sender: &str, on: &str) -> Switch {
     let role = |name, node| Role::new(name, Nodes::from([node]), &Kind::GENERIC, true);
     let roles = Roles::new(vec![role("app", APP), role("db", DB)], 0);
-    let text = format!("[[step]]\nfault = '{fault}'\nnodes = 'app'\non = {{ {on} }}");
+    let text = format!("[[step]]\nfault = '{fault}'\nnodes = '{sender}'\non = {{ {on} }}");
     let limit = Time::seconds(9);
     let mut nemesis = Nemesis::playing(Schedule::parse(&text, &roles).unwrap(), roles.clone(), 1, limit);
     nemesis.next_turn(Time(0), &Seen::default(), &mut |_| true);
@@ -73,7 +73,7 @@ fn release(switch: &mut Switch, how: Release) -> Vec<String> {
 
 #[test]
 fn lost_response_stays_lost_until_the_ports_are_reused() {
-    let switch = &mut switch_with("lose-response", "response = 'GET /?'");
+    let switch = &mut switch_with("lose-response", "app", "response = 'GET /?'");
     assert_eq!(send(switch, APP, ACK, 0, REQUEST), ["n2: data at 0"]);
     assert!(send(switch, DB, ACK, 0, RESPONSE).is_empty());
     assert!(send(switch, DB, ACK, 0, RESPONSE).is_empty());
@@ -87,7 +87,7 @@ fn lost_response_stays_lost_until_the_ports_are_reused() {
 
 #[test]
 fn delayed_request_arrives_before_the_close_of_its_sender() {
-    let switch = &mut switch_with("delay-request", "request = 'GET *'");
+    let switch = &mut switch_with("delay-request", "app", "request = 'GET *'");
     assert!(send(switch, APP, ACK, 0, REQUEST).is_empty());
     assert!(send(switch, APP, FIN | ACK, 34, "").is_empty());
     assert_eq!(release(switch, Release::Resume), ["n2: data at 0", "n2: fin at 34"]);
@@ -95,7 +95,7 @@ fn delayed_request_arrives_before_the_close_of_its_sender() {
 
 #[test]
 fn retransmitted_and_reordered_bytes_count_once() {
-    let switch = &mut switch_with("lose-request", "request = 'GET /?', nth = 2");
+    let switch = &mut switch_with("lose-request", "app", "request = 'GET /?', nth = 2");
     assert!(send(switch, APP, ACK, 10, &REQUEST[10..]).is_empty());
     for data in [&REQUEST[..10], REQUEST, REQUEST] {
         assert_eq!(send(switch, APP, ACK, 0, data), ["n2: data at 0"]);
@@ -106,11 +106,24 @@ fn retransmitted_and_reordered_bytes_count_once() {
 
 #[test]
 fn excerpt_includes_frames_that_were_held_after_the_hit() {
-    let switch = &mut switch_with("lose-response", "response = 'GET /?'");
+    let switch = &mut switch_with("lose-response", "app", "response = 'GET /?'");
     send(switch, APP, ACK, 0, REQUEST);
     send(switch, DB, ACK, 0, &RESPONSE[..40]);
     send(switch, DB, ACK, 40, &RESPONSE[40..]);
     release(switch, Release::Reset);
     let excerpt = &switch.follower.as_ref().unwrap().excerpts[&0];
     assert_eq!(excerpt.expose(), format!("{REQUEST}\n{RESPONSE}").as_bytes());
+}
+
+#[test]
+fn lost_push_resets_the_client_and_is_the_whole_excerpt() {
+    let switch = &mut switch_with("lose-request", "db", "request = 'message news', nth = 2");
+    let [first, second] = ["1", "2"].map(|id| format!(">3\r\n+message\r\n+news\r\n:{id}\r\n"));
+    send(switch, APP, ACK, 0, "*2\r\n$9\r\nSUBSCRIBE\r\n$4\r\nnews\r\n");
+    assert_eq!(send(switch, DB, ACK, 0, &first), ["n1: data at 0"]);
+    assert!(send(switch, DB, ACK, 25, &second[..21]).is_empty());
+    assert!(send(switch, DB, ACK, 46, &second[21..]).is_empty());
+
+    assert_eq!(release(switch, Release::Reset)[..2], ["n1: reset at 25", "n2: reset at 0"]);
+    assert_eq!(switch.follower.as_ref().unwrap().excerpts[&0].expose(), second.as_bytes());
 }

@@ -1,6 +1,6 @@
 //! Tests request naming with HTTP, PostgreSQL, MySQL and Redis conversations.
 
-use super::{Turn, check, client, empty_response, play, server};
+use super::{Turn, assert_bounded, check, client, empty_response, play, server};
 use crate::naming::UNNAMED;
 
 const INSERT: &str = "INSERT INTO t VALUES (?)";
@@ -8,7 +8,7 @@ const COMMIT: &str = "COMMIT after INSERT INTO t VALUES (?)";
 const SELECT: &str = "SELECT a FROM t";
 
 /// Encodes PostgreSQL messages, each given as its type and body.
-fn postgres(messages: &[&str]) -> Vec<u8> {
+pub(super) fn postgres(messages: &[&str]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for message in messages {
         let (kind, body) = message.split_at(1);
@@ -19,7 +19,7 @@ fn postgres(messages: &[&str]) -> Vec<u8> {
     bytes
 }
 
-fn postgres_startup() -> Turn {
+pub(super) fn postgres_startup() -> Turn {
     client(b"\0\0\0\x10\0\x03\0\0user\0a\0\0", &[])
 }
 
@@ -40,10 +40,10 @@ fn mysql_greeting() -> Turn {
 }
 
 fn mysql_ok(sequence: u8) -> Vec<u8> {
-    mysql(sequence, &[b"\0\x01\0\x02\0\0\0"])
+    mysql(sequence, &[b"\0\x01\0\x03\0\0\0"])
 }
 
-fn redis(commands: &[&str]) -> String {
+pub(super) fn redis(commands: &[&str]) -> String {
     let mut lines = Vec::new();
     for command in commands {
         lines.push(format!("*{}\r\n", command.split(' ').count()));
@@ -55,18 +55,16 @@ fn redis(commands: &[&str]) -> String {
 #[test]
 fn http_request_is_reported_before_its_handler_can_run() {
     check(&[
-        client("PUT /v1/cart/7?key=secret HTTP/1.1\r\nExpect: 100-continue\r\n", &["PUT /v1/cart/?"]),
-        client("Content-Length: 2\r\n\r\n", &[]),
+        client("PUT /v1/cart/7?key=secret HTTP/1.1\r\nExpect: 100-continue\r\n", &[]),
+        client("Content-Length: 2\r\n\r\n", &["PUT /v1/cart/?"]),
         server("HTTP/1.1 100 Continue\r\n\r\n", &[]),
         client("{}", &[]),
-        server("HTTP/1.1 204 No Content\r\n\r\n", &["PUT /v1/cart/?"]),
-        client(
-            "POST http://me:secret@bank/pay HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n",
-            &["POST /pay"],
-        ),
+        empty_response("HTTP/1.1 204 No Content\r\n\r\n", &["PUT /v1/cart/?"]),
+        client("PATCH http://me:secret@bank/pay HTTP/1.1\r\n", &[]),
+        client("Transfer-Encoding: chunked\r\n\r\n", &["PATCH /pay"]),
         client("2;x=y\r\n{}\r\n0\r\nSum: 1\r\n", &[]),
         client("\r\n", &[]),
-        server("HTTP/1.0 200 OK\r\n\r\n", &["POST /pay"]),
+        server("HTTP/1.0 200 OK\r\n\r\n", &["PATCH /pay"]),
         server("HTTP/1.0 200 is part of the body\r\n", &[]),
     ]);
 }
@@ -77,8 +75,8 @@ fn http_responses_match_pipelined_and_unfinished_requests() {
         client("HEAD /a HTTP/1.1\r\n\r\nGET /b HTTP/1.1\r\n\r\n", &["HEAD /a", "GET /b"]),
         server("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n", &["HEAD /a"]),
         empty_response("HTTP/1.1 304 Not Modified\r\n\r\n", &["GET /b"]),
-        client("POST /c HTTP/1.1\r\nContent-Length: 2\r\n\r\n", &["POST /c"]),
-        server("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", &["POST /c"]),
+        client("PUT /c HTTP/1.1\r\nContent-Length: 2\r\n\r\n", &["PUT /c"]),
+        server("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ndone", &["PUT /c"]),
         client("{}GET /socket HTTP/1.1\r\n\r\n", &["GET /socket"]),
         server("HTTP/1.1 101 Switching Protocols\r\n\r\n", &["GET /socket"]),
         client("frame", &[UNNAMED]),
@@ -107,6 +105,32 @@ fn postgres_commit_is_named_after_the_last_write() {
         server(postgres(&["Eno such statement\0"]), &[UNNAMED]),
         server(postgres(&["ZI"]), &[]),
     ]);
+}
+
+#[test]
+fn postgres_commit_is_empty_if_all_its_writes_were() {
+    let update = "UPDATE t SET a = ?";
+    let commit = "COMMIT after UPDATE t SET a = ?";
+    let nothing = [
+        client(postgres(&["QUPDATE t SET a = 1\0"]), &[update]),
+        empty_response(postgres(&["CUPDATE 0\0", "ZT"]), &[update]),
+    ];
+    let something = [nothing[0].clone(), server(postgres(&["CUPDATE 1\0", "ZT"]), &[update])];
+    let rollback = [client(postgres(&["QROLLBACK\0"]), &[]), server(postgres(&["ZI"]), &[])];
+    let request = client(postgres(&["QCOMMIT\0"]), &[commit]);
+    let response = postgres(&["CCOMMIT\0", "ZI"]);
+
+    let mut script = vec![postgres_startup(), server(postgres(&["ZI"]), &[])];
+    script.extend([something.clone(), nothing.clone()].concat());
+    script.extend([request.clone(), server(response.clone(), &[commit])]);
+    script.extend([something, rollback, nothing].concat());
+    script.extend([request, empty_response(response, &[commit])]);
+    play(&script);
+}
+
+#[test]
+fn postgres_cancel_request_has_no_name() {
+    check(&[client(b"\0\0\0\x10\x04\xd2\x16\x2epid-key-", &[])]);
 }
 
 #[test]
@@ -168,23 +192,15 @@ fn redis_names_commands_transactions_and_script_actions() {
     let exec = "EXEC after SET cart:?, INCR count";
     check(&[
         client(redis(&["HELLO 3 AUTH me secret", "SELECT 1", "brpop jobs 1"]), &["BRPOP jobs"]),
-        server("%1\r\n+modules\r\n*0\r\n+OK\r\n>2\r\n+invalidate\r\n_\r\n", &[]),
+        server("%1\r\n+modules\r\n*0\r\n+OK\r\n", &[]),
         empty_response("_\r\n", &["BRPOP jobs"]),
         client(redis(&["MULTI", "SET cart:1 secret", "SET cart:2 b", "INCR count", "EXEC"]), &[exec]),
         server("+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n", &[]),
         server("*3\r\n+OK\r\n+OK\r\n:1\r\n", &[exec]),
         client(redis(&["EVALSHA 0a1b 1 jobs fetch 17"]), &["EVALSHA jobs fetch"]),
         client(redis(&["EVALSHA 0a1b 1 jobs ack 18"]), &["EVALSHA jobs ack"]),
-        server("*1\r\n$3\r\njob\r\n$-1\r\n", &["EVALSHA jobs fetch", "EVALSHA jobs ack"]),
-    ]);
-}
-
-#[test]
-fn redis_published_messages_are_not_responses() {
-    check(&[
-        client(redis(&["SUBSCRIBE news", "PING", "UNSUBSCRIBE", "SMEMBERS done"]), &["SMEMBERS done"]),
-        server(redis(&["subscribe news 1", "message news hi", "pong ", "unsubscribe news 0"]), &[]),
-        server(redis(&["a b"]), &["SMEMBERS done"]),
+        server("*1\r\n$3\r\njob\r\n", &["EVALSHA jobs fetch"]),
+        empty_response(":0\r\n", &["EVALSHA jobs ack"]),
     ]);
 }
 
@@ -192,7 +208,7 @@ fn redis_published_messages_are_not_responses() {
 fn tls_and_other_protocols_have_unnamed_requests() {
     let openings = [
         vec![],
-        vec![client("PRI * HTTP/2.0\r\n", &[UNNAMED]), server("settings", &[UNNAMED])],
+        vec![client("CONNECT {}\r\n", &[UNNAMED]), server("+OK", &[UNNAMED])],
         vec![client("AMQP", &[]), server("start", &[])],
         vec![server("INFO {}\r\n", &[])],
         vec![client(b"\0\0\0\x08\x04\xd2\x16\x2f", &[]), server("S", &[])],
@@ -211,20 +227,9 @@ fn tls_and_other_protocols_have_unnamed_requests() {
 
 #[test]
 fn memory_stops_growing() {
-    fn assert_bounded(opening: Turn, message: fn(usize) -> Vec<u8>) {
-        let mut conversation = play(&[opening]);
-        // The debug output includes every buffer and table, so its length tracks their size.
-        let [earlier, later] = [10_000..15_000, 15_000..20_000].map(|indexes| {
-            for index in indexes {
-                conversation.client_sent(&message(index));
-            }
-            format!("{conversation:?}").len()
-        });
-        assert!(later <= earlier + 100, "grew from {earlier} to {later}");
-    }
-    assert_bounded(client("GET /", &[]), |_| b"endless".to_vec());
-    assert_bounded(client("GET", &[]), |_| b" / HTTP/1.1\r\n\r\nGET".to_vec());
-    assert_bounded(client("*999999\r\n", &[]), |_| b"$1\r\na\r\n".to_vec());
-    assert_bounded(client(redis(&["MULTI"]), &[]), |_| redis(&["INCR a"]).into_bytes());
-    assert_bounded(postgres_startup(), |index| postgres(&[&format!("P{index}\0BEGIN\0")]));
+    assert_bounded(&[client("GET /", &[])], |_| b"endless".to_vec());
+    assert_bounded(&[client("GET", &[])], |_| b" / HTTP/1.1\r\n\r\nGET".to_vec());
+    assert_bounded(&[client("*999999\r\n", &[])], |_| b"$1\r\na\r\n".to_vec());
+    assert_bounded(&[client(redis(&["MULTI"]), &[])], |_| redis(&["INCR a"]).into_bytes());
+    assert_bounded(&[postgres_startup()], |index| postgres(&[&format!("P{index}\0BEGIN\0")]));
 }

@@ -9,6 +9,10 @@ use crate::naming::values;
 const POSTGRES: Dialect = Dialect { is_mysql: false, backslash_escapes: false };
 const MYSQL: Dialect = Dialect { is_mysql: true, backslash_escapes: true };
 
+fn shapes(text: &[u8], dialect: Dialect) -> Vec<String> {
+    sql::statements(&String::from_utf8_lossy(text), dialect).iter().map(|tokens| sql::shape(tokens)).collect()
+}
+
 fn random_text(pieces: &[&str], rng: &mut ChaCha8Rng) -> String {
     (0..12).map(|_| pieces[rng.random_range(0..pieces.len())]).collect()
 }
@@ -24,14 +28,14 @@ fn sql_shape_does_not_depend_on_values() {
         ("FETCH 10 FROM \"c_7f_1\"", "FETCH ? FROM ?"),
         ("DROP TABLE events_20240131", "DROP TABLE events_?"),
     ] {
-        assert_eq!(sql::shapes(text.as_bytes(), POSTGRES), [shape]);
+        assert_eq!(shapes(text.as_bytes(), POSTGRES), [shape]);
     }
 }
 
 #[test]
 fn negative_mysql_value_does_not_start_a_comment() {
     let text = b"SET a = a--1, b = b+-1, c = 'top\nsecret' -- note";
-    assert_eq!(sql::shapes(text, MYSQL), ["SET a = a-?, b = b+?, c = ?"]);
+    assert_eq!(shapes(text, MYSQL), ["SET a = a-?, b = b+?, c = ?"]);
 }
 
 #[test]
@@ -57,9 +61,9 @@ fn sql_literals_never_leak_even_if_truncated() {
             (MYSQL, format!("\"{escaped}\"")),
         ] {
             let text = format!("CALL f({literal}, 'Z')").into_bytes();
-            assert_eq!(sql::shapes(&text, dialect), ["CALL f(?)"], "{literal}");
+            assert_eq!(shapes(&text, dialect), ["CALL f(?)"], "{literal}");
             for end in 0..text.len() {
-                assert!(!sql::shapes(&text[..end], dialect).concat().contains('Z'), "{literal}");
+                assert!(!shapes(&text[..end], dialect).concat().contains('Z'), "{literal}");
             }
         }
     }
@@ -71,7 +75,7 @@ fn malformed_sql_has_short_printable_names() {
     let mut rng = ChaCha8Rng::seed_from_u64(2);
     for _ in 0..1000 {
         let text = random_text(&pieces, &mut rng).repeat(8);
-        for shape in sql::shapes(text.as_bytes(), POSTGRES) {
+        for shape in shapes(text.as_bytes(), POSTGRES) {
             let name = sql::name(&shape);
             assert!(name.len() <= values::MAX_NAME_LENGTH && !name.contains(char::is_control), "{text:?}");
         }
