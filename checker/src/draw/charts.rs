@@ -3,7 +3,7 @@
 //! Ops are bucketed into columns by completion time. The number of columns is capped to fit a screen. A run
 //! with few ops gets fewer columns, so that they aren't empty just by chance.
 
-use checker_core::proof::{CALLS, CLOCK_RATE, ROLES};
+use checker_core::proof::{CALLS, CLOCK_RATE, COMMAND_OPS, ROLES};
 use checker_core::scan::succeeded;
 use history::{History, Operation};
 use serde_json::{Value, json};
@@ -112,7 +112,7 @@ pub(crate) fn start<O: Operation>(history: &History<O, O::Ret>) -> u64 {
     let faults = history
         .nemesis
         .iter()
-        .filter(|line| ![ROLES, CALLS, CLOCK_RATE].contains(&line.f.as_str()))
+        .filter(|line| ![ROLES, CALLS, CLOCK_RATE, COMMAND_OPS].contains(&line.f.as_str()))
         .map(|line| line.time);
     faults.filter(|time| first_op.saturating_sub(*time) < MAX_LEAD_TIME).fold(first_op, u64::min)
 }

@@ -154,6 +154,7 @@ fn timeouts(args: &RunFlags) -> Result<Timeouts, CliError> {
         start: timeout("--start-timeout", args.start_timeout)?,
         setup: timeout("--setup-timeout", args.setup_timeout)?,
         op: timeout("--op-timeout", args.op_timeout)?,
+        command: timeout("--op-timeout", args.op_timeout)?,
         failover: timeout("--failover-timeout", args.failover_timeout)?,
         client: None,
     })

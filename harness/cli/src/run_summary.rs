@@ -34,6 +34,8 @@ pub(crate) fn summary(record: &RealRun) -> TerminalSummary {
         explain_virtual_time(virtual_time, &mut summary);
     }
 
+    summary.setbacks(&record.coverage);
+
     // Show the full coverage only if there are no findings, which need the space.
     if record.verdict != RunVerdict::Invalid && record.findings.is_empty() {
         explain_coverage(record, &mut summary);
@@ -108,6 +110,11 @@ fn explain_coverage(record: &RealRun, summary: &mut TerminalSummary) {
 }
 
 fn add_pointers(record: &RealRun, summary: &mut TerminalSummary) {
+    if let Some(directory) = &record.directory
+        && directory.join(RunDirectory::FAILED_COMMANDS).is_file()
+    {
+        summary.file_of_run("output of failed commands", directory, RunDirectory::FAILED_COMMANDS);
+    }
     match &record.directory {
         Some(directory) if record.report().is_some() => {
             summary.file_of_run("report", directory, RunDirectory::PAGE);

@@ -1,7 +1,7 @@
 //! Finds the files that a system file or a script refers to.
 //!
 //! The text isn't parsed. Every word that names an existing file counts, and so does every Python module that
-//! is imported.
+//! is imported, and the files that pytest finds by itself.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,6 +9,8 @@ use std::path::{Component, Path, PathBuf};
 
 /// The search of a Python package stops after this many files.
 const MAX_PACKAGE_FILES: usize = 200;
+/// The files that pytest loads from the directory of a test, and from its parents.
+const PYTEST_SETTINGS: [&str; 2] = ["conftest.py", "pytest.ini"];
 
 /// Resolves `.` and `..` lexically. Symlinks are not followed, because a bug report stores them as regular
 /// files.
@@ -48,6 +50,12 @@ pub fn named_files(path: &Path, text: &str, home: &Path) -> Vec<PathBuf> {
                 modules.flat_map(|module| [home, directory].map(|base| module_files(base, module))).flatten(),
             );
         }
+    }
+
+    if has_ending(path, "toml sh") && text.contains("pytest") {
+        let tests = candidates.iter().flat_map(|candidate| pytest_files(&normalized(candidate), home));
+        let tests: Vec<PathBuf> = tests.collect();
+        candidates.extend(tests);
     }
 
     // Skip absolute paths outside the project, which refer to installed software or to files such as
@@ -101,8 +109,50 @@ fn module_files(base: &Path, module: &str) -> Vec<PathBuf> {
     files
 }
 
+/// Returns the tests at `path`, which may be a directory, and the configuration that pytest may load for them.
+fn pytest_files(path: &Path, home: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    let mut pending = Vec::from_iter(path.starts_with(home).then(|| path.to_owned()));
+    while let Some(path) = pending.pop()
+        && files.len() < MAX_PACKAGE_FILES
+    {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if path.is_file()
+            && has_ending(&path, "py")
+            && (name.starts_with("test_") || name.ends_with("_test.py"))
+        {
+            let directories = path.ancestors().skip(1).take_while(|directory| directory.starts_with(home));
+            let settings = directories.flat_map(|directory| PYTEST_SETTINGS.map(|name| directory.join(name)));
+            files.extend(settings.filter(|file| file.is_file() && !files.contains(file)).collect::<Vec<_>>());
+            files.push(path);
+        } else if !name.starts_with('.') && !path.is_symlink() && !path.join("pyvenv.cfg").exists() {
+            pending.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
+        }
+    }
+    files
+}
+
 /// True if the extension of `path` is in `endings`, a list that is separated by spaces.
 pub fn has_ending(path: &Path, endings: &str) -> bool {
     path.extension()
         .is_some_and(|ending| endings.split(' ').any(|listed| ending.eq_ignore_ascii_case(listed)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pytest_needs_the_tests_in_a_directory_and_their_fixtures() {
+        let home = tempfile::tempdir().unwrap();
+        let home = home.path();
+        let needed =
+            ["conftest.py", "tests/api/test_orders.py", "tests/conftest.py"].map(|name| home.join(name));
+        let unneeded = ["test_other.py", "tests/data.csv"].map(|name| home.join(name));
+        for file in needed.iter().chain(&unneeded) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "").unwrap();
+        }
+        assert_eq!(named_files(&home.join("system.toml"), "run = ['pytest', 'tests']", home), needed);
+    }
 }

@@ -37,6 +37,8 @@ pub struct DirectoryError {
 impl RunDirectory {
     /// The file name of the HTML report.
     pub const PAGE: &str = "report.html";
+    /// The file with the output of the ops whose command failed.
+    pub const FAILED_COMMANDS: &str = "failed-commands.log";
     /// The link in the output directory to the newest run.
     pub const LATEST: &str = "latest";
     /// The link in the output directory to the newest search.

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use nemesis::NodeId;
 
+pub(crate) use crate::clients::command::ops::CommandOps;
 use crate::clients::command::{Command, LaunchClient};
 pub(crate) use crate::clients::http::Service as HttpService;
 use crate::clients::http::{Http, OptionsOf};

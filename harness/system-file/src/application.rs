@@ -29,8 +29,19 @@ pub struct Application {
     pub secrets: BTreeSet<String>,
     /// The statements of each op, for a SQL protocol.
     pub statements: Arc<BTreeMap<String, Vec<String>>>,
+    /// The commands of the ops that have the key `run`. These ops don't use the file's protocol.
+    pub commands: BTreeMap<String, OpCommand>,
     /// The invariants, in file order.
     pub invariants: Vec<InvariantSpec>,
+}
+
+/// A command that is started for each invocation of an op, such as a test suite.
+#[derive(Clone, Debug)]
+pub struct OpCommand {
+    /// The program and its arguments. Their placeholders include the op's arguments.
+    pub line: CommandLine,
+    /// The file's top-level `environment` and the op's own, with placeholders.
+    pub environment: BTreeMap<String, String>,
 }
 
 /// An invariant as the system file defines it.

@@ -82,7 +82,7 @@ impl Description {
         self.roles.iter().find(|role| role.name == last.role).expect("the file was checked")
     }
 
-    /// Returns the command of the system's client program, or `None` if it uses a built-in protocol.
+    /// Returns the command of the system's client program, if it has one.
     pub fn client_program(&self) -> Option<CommandLine> {
         let Speaks::Command(words) = &self.protocol else { return None };
         Some(CommandLine::new(words.clone(), self.files.clone()))
@@ -136,14 +136,16 @@ pub enum Speaks {
     Known(&'static str),
     /// The command of a client program, which is started for each client.
     Command(Vec<String>),
+    /// No protocol is needed, because every op runs its own command.
+    OnlyCommands,
 }
 
 impl Speaks {
-    /// Returns the name of the built-in client, or `None` for HTTP and client programs. Only built-in clients
-    /// can query nodes for their leader and version.
+    /// Returns the name of the built-in client, or `None` for HTTP and the user's programs. Only built-in
+    /// clients can query nodes for their leader and version.
     pub fn built_in(&self) -> Option<&'static str> {
         match self {
-            Speaks::Known(HTTP) | Speaks::Command(_) => None,
+            Speaks::Known(HTTP) | Speaks::Command(_) | Speaks::OnlyCommands => None,
             Speaks::Known(name) => Some(name),
         }
     }

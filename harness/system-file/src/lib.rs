@@ -26,7 +26,9 @@ mod timeouts;
 pub mod url;
 mod variation;
 
-pub use application::{Durability, HTTP, InvariantSpec, Listing, OpField, Rule, Scope, fill_arguments};
+pub use application::{
+    Durability, HTTP, InvariantSpec, Listing, OpCommand, OpField, Rule, Scope, fill_arguments,
+};
 pub use description::{
     Check, ComposeSource, Description, FaultCommands, FaultSpec, Need, NetworkKind, OptionSpec, RoleSpec,
     Runs, Speaks,

@@ -144,6 +144,20 @@ impl Known {
         self.options.iter().map(String::as_str)
     }
 
+    /// Adds the arguments of an op, for checking that op's command.
+    pub(crate) fn with_arguments(&self, arguments: &[&str]) -> Known {
+        let options = self.options().chain(arguments.iter().copied()).map(str::to_owned).collect();
+        Known { roles: self.roles.clone(), options }
+    }
+
+    /// Rejects a name that a built-in placeholder or an option already has.
+    pub(crate) fn check_unused(&self, name: &str) -> Result<(), BadName> {
+        if built_in().contains(&name) || node_number(name).is_some() || self.options().contains(name) {
+            return Err(BadName::Taken(name.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Rejects a name that can't be written in a placeholder.
     pub(crate) fn check_spelling(name: &str) -> Result<(), BadName> {
         if !name.is_empty() && name.chars().all(|letter| is_of_name(letter) && letter != '.') {
@@ -159,9 +173,7 @@ impl Known {
 
     /// Rejects a name that can't be written in a placeholder, or that a placeholder or a flag already uses.
     pub(crate) fn check_new_name(name: &str) -> Result<(), BadName> {
-        if built_in().contains(&name) || node_number(name).is_some() {
-            return Err(BadName::Taken(name.to_owned()));
-        }
+        Known::default().check_unused(name)?;
         if ["bug", "disk"].contains(&name) {
             return Err(BadName::Flag(name.to_owned()));
         }
@@ -225,6 +237,11 @@ impl Known {
         }
         known.push("n1");
         Err(unknown_placeholder(name, "", &known))
+    }
+
+    /// True if a placeholder such as `db.host` starts with the name of a role.
+    pub(crate) fn has_role_of(&self, placeholder: &str) -> bool {
+        placeholder.split_once('.').is_some_and(|(role, _)| self.has_role(role))
     }
 
     fn has_role(&self, name: &str) -> bool {

@@ -8,6 +8,8 @@ use workload::OP_TIMEOUT;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The extra time allowed for the first op of a client program, which must start and connect.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The default timeout of an op that runs a command, which may be a whole test suite.
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The timeouts of a system. `None` selects the default.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -18,6 +20,8 @@ pub struct Timeouts {
     pub setup: Option<Duration>,
     /// The timeout for each op.
     pub op: Option<Duration>,
+    /// The timeout for each op that runs a command.
+    pub command: Option<Duration>,
     /// The time for a client program to start.
     pub client: Option<Duration>,
     /// The time for another node to replace the leader. If it is set, a run waits for a failover.
@@ -32,6 +36,7 @@ impl Timeouts {
             start: self.start.or(defaults.start),
             setup: self.setup.or(defaults.setup),
             op: self.op.or(defaults.op),
+            command: self.command.or(defaults.command),
             client: self.client.or(defaults.client),
             failover: self.failover.or(defaults.failover),
         }
@@ -56,6 +61,11 @@ impl Timeouts {
     /// Returns the timeout for each client op.
     pub fn for_op(self) -> Duration {
         self.op.unwrap_or(OP_TIMEOUT)
+    }
+
+    /// Returns the timeout for each op that runs a command.
+    pub fn for_command(self) -> Duration {
+        self.command.unwrap_or(COMMAND_TIMEOUT)
     }
 
     /// Returns the timeout for a client program to start.

@@ -11,7 +11,8 @@
 //!
 //! Some faults are allowed to stop all service: faults that together remove a quorum or a
 //! [dependency](CallGraph), faults no longer than an election, membership changes, and user-defined commands.
-//! For these, it is enough that one write was acknowledged before the fault and another after it.
+//! For these, it is enough that one write was acknowledged before the fault and another after it. That is also
+//! enough if [ops are commands](COMMAND_OPS), because a test suite may need every node, or outlast the fault.
 //!
 //! The times of faults are read from the nemesis lines that our runs write. For other histories only the
 //! first two conditions apply.
@@ -250,7 +251,8 @@ fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Windo
             windows.iter().filter(at_same_time).map(|other| predictable(&other.cause)).collect();
         window.ended - window.began > ELECTION_TIME && faults.is_some_and(|faults| graph.can_serve(&faults))
     };
-    if let Some(Window { cause: fault, .. }) = windows.iter().find(could_serve) {
+    let has_commands = nemesis.iter().any(|line| line.f == COMMAND_OPS);
+    if !has_commands && let Some(Window { cause: fault, .. }) = windows.iter().find(could_serve) {
         return Some(format!(
             "no op was acknowledged while a fault lasted, though `{fault}` left a majority of the nodes"
         ));
@@ -274,6 +276,9 @@ pub const ROLES: &str = "roles";
 /// The name of the nemesis line that lists which nodes have called each other, in a cluster with several
 /// roles.
 pub const CALLS: &str = "observed-calls";
+
+/// The name of the nemesis line that lists the ops that run a command, such as a test suite.
+pub const COMMAND_OPS: &str = "command-ops";
 
 /// The name of the nemesis line that says how many percent too fast a simulated clock runs without a fault.
 pub const CLOCK_RATE: &str = "clock-rate";
@@ -580,6 +585,11 @@ mod tests {
     #[test]
     fn service_may_stop_when_a_role_has_no_quorum() {
         assert_eq!(reason_for_kill(&[(ROLES, json!({ "app": ["n1", "n2"], "db": ["n3"] }))], false), None);
+    }
+
+    #[test]
+    fn commands_need_not_succeed_during_a_fault() {
+        assert_eq!(reason_for_kill(&[(COMMAND_OPS, json!(["suite"]))], false), None);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use rustc_hash::FxHashSet;
 use super::accesses::{changes, places_read};
 use super::faults::are_all_healed;
 use super::succeeded;
-use crate::proof::{CALLS, CLOCK_RATE, INTERRUPTED, INVARIANTS, ROLES};
+use crate::proof::{CALLS, CLOCK_RATE, COMMAND_OPS, INTERRUPTED, INVARIANTS, ROLES};
 
 /// The nemesis line with which a run records whether the healed cluster has recovered.
 const AWAIT_HEALTH: &str = "await-health";
@@ -34,7 +34,7 @@ pub(super) fn final_reads_start<O: Operation>(history: &History<O, O::Ret>) -> O
     let last_action = history
         .nemesis
         .iter()
-        .rfind(|line| ![ROLES, CALLS, CLOCK_RATE, INVARIANTS].contains(&line.f.as_str()));
+        .rfind(|line| ![ROLES, CALLS, CLOCK_RATE, COMMAND_OPS, INVARIANTS].contains(&line.f.as_str()));
     let start = last_write.max(last_action.map_or(0, |line| line.index));
 
     let has_final_reads = match last_action {

@@ -11,8 +11,9 @@ use std::path::Path;
 
 use history::printable;
 use history::text::count;
-use report::RunVerdict;
 use report::exit::Exit;
+use report::words::quote;
+use report::{RunDirectory, RunVerdict};
 use runner::{Plan, RealRun};
 use serde_json::Value;
 use workload::application::{Finding, Ruling};
@@ -42,6 +43,13 @@ pub(super) fn report(plan: &Plan, record: &RealRun) -> (String, Exit) {
                 write!(out, "; {node} responded: {}", printable(attempts.usual_error().unwrap_or("nothing")));
         }
         out.push('\n');
+    }
+    for line in record.coverage.setbacks.lines() {
+        let _ = writeln!(out, "{line}");
+    }
+    let log = record.directory.as_ref().map(|directory| directory.join(RunDirectory::FAILED_COMMANDS));
+    if let Some(log) = log.filter(|log| log.is_file()) {
+        let _ = writeln!(out, "output of failed commands: {}", quote(&log.to_string_lossy()));
     }
     let mut works = !ops.is_empty() && ops.values().all(|nodes| nodes.values().any(Attempts::works));
     works &= !reads.find_nothing();

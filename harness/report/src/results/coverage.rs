@@ -10,6 +10,7 @@ use itertools::Itertools as _;
 use nemesis::Kind;
 use serde::{Deserialize, Serialize};
 
+use super::setbacks::Setbacks;
 use crate::RequestTable;
 
 /// A kind of event that coverage counts, such as a failover, with the nouns that reports use for it.
@@ -150,6 +151,9 @@ pub struct Coverage {
     /// `torn pages (--sector 512)`.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     left_out: BTreeSet<String>,
+    /// The failed commands and automatic restarts.
+    #[serde(flatten)]
+    pub setbacks: Setbacks,
 }
 
 impl Coverage {
@@ -211,6 +215,17 @@ impl Coverage {
         &self.requests
     }
 
+    /// Returns the table of requests for a change.
+    pub fn requests_mut(&mut self) -> &mut RequestTable {
+        &mut self.requests
+    }
+
+    /// Returns the roles that allow `kill`, but that were never killed.
+    pub fn unkilled_roles(&self) -> Vec<String> {
+        let roles = self.faults_by_role.get(Kind::Kill.name()).into_iter().flatten();
+        roles.filter(|(_, times)| **times == 0).map(|(role, _)| role.clone()).collect()
+    }
+
     /// Records that `fact` occurred `times` times. Pass 0 to record only that it was possible.
     pub fn add(&mut self, fact: Fact, times: u64) {
         self.add_named(fact.name, times);
@@ -248,6 +263,7 @@ impl Coverage {
             self.add_maintenance(command, *successes);
         }
         self.add_requests(&other.requests);
+        self.setbacks.merge(&other.setbacks);
         self.left_out.extend(other.left_out.iter().cloned());
     }
 

@@ -11,5 +11,6 @@ pub(crate) mod finding;
 pub(crate) mod record;
 pub(crate) mod requests;
 pub(crate) mod rule;
+pub(crate) mod setbacks;
 pub(crate) mod totals;
 pub(crate) mod verdict;

@@ -44,6 +44,7 @@ pub(super) fn page(summary: &Summary, path: &Path) -> String {
             @let seen = format!("{} ({directory}), seen in {}.", known.name, runs_of(&known.seeds));
             p { b { "Known:" } " " (text(&seen)) }
         }
+        @for line in coverage.setbacks.lines() { p { "Note: " (text(&line)) } }
         @for note in summary.notes() { p { "Note: " (text(&note)) } }
 
         (coverage_card(coverage))

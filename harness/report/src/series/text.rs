@@ -53,6 +53,7 @@ impl Summary {
         if !is_single && runs > 1 && self.totals().valid_runs() < runs {
             out.sentence(format_args!("{}.", self.counts()));
         }
+        out.setbacks(&self.totals().coverage);
         self.notes().iter().for_each(|note| out.field("note", note));
         if findings.is_empty() {
             out.coverage(&self.totals().coverage);

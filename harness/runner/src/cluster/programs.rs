@@ -39,6 +39,11 @@ impl Programs {
         self.output.start(launch.clone(), |launch| self.supervisor()?.spawn(launch))
     }
 
+    /// Starts a program that writes directly to the files of `launch`. The caller must redact that output.
+    pub(crate) fn spawn_uncaptured(&self, launch: Launch) -> Result<Process, LaunchError> {
+        self.supervisor()?.spawn(launch)
+    }
+
     /// Returns the shared supervisor, starting it on first use.
     fn supervisor(&self) -> Result<Supervisor, LaunchError> {
         let mut known = self.supervisor.lock().unwrap_or_else(PoisonError::into_inner);
@@ -98,6 +103,11 @@ impl Programs {
 
 /// Waits for a process to exit. Dropping the future kills it.
 pub(crate) async fn exit_status(mut process: Process) -> io::Result<ExitStatus> {
+    wait_for_exit(&mut process).await
+}
+
+/// Waits for a process to exit, and kills the rest of its process group.
+pub(crate) async fn wait_for_exit(process: &mut Process) -> io::Result<ExitStatus> {
     loop {
         if let Some(status) = process.ended()? {
             return Ok(status);

@@ -3,6 +3,7 @@
 //! The supervisor is a shell in the node's process group. So it works in every phase of a run, and each fault
 //! hits it together with the node: after a kill, the node stays down until the fault is healed.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -67,6 +68,11 @@ impl Cluster {
         }
     }
 
+    /// Returns how often a supervised node has exited unexpectedly.
+    pub(crate) fn supervised_exits(&self, node: NodeId) -> usize {
+        self.exit_codes(node).map_or_default(|codes| codes.lines().count())
+    }
+
     fn has_just_failed(&self, node: NodeId) -> bool {
         let exits = self.members[&node].endpoints.directory.join(EXITS);
         let age = fs::metadata(&exits)
@@ -76,10 +82,27 @@ impl Cluster {
         has_failed && age.is_ok_and(|age| age < STABLE)
     }
 
+    /// Returns the exit codes before a node's automatic restarts, one per line.
+    fn exit_codes(&self, node: NodeId) -> Option<String> {
+        fs::read_to_string(self.members.get(&node)?.endpoints.directory.join(EXITS)).ok()
+    }
+
+    /// Counts the automatic restarts of each role that had any.
+    pub(crate) fn restarts_by_role(&self) -> BTreeMap<String, u64> {
+        let mut restarts = BTreeMap::new();
+        for role in self.layout.roles.as_slice() {
+            let exits: usize = role.nodes().iter().map(|node| self.supervised_exits(*node)).sum();
+            if exits > 0 {
+                restarts.insert(role.name().to_owned(), exits as u64);
+            }
+        }
+        restarts
+    }
+
     /// Returns a message for each node that was restarted automatically.
     pub(crate) fn supervised_restarts(&self) -> Vec<String> {
         let describe = |node| {
-            let exits = fs::read_to_string(self.members.get(&node)?.endpoints.directory.join(EXITS)).ok()?;
+            let exits = self.exit_codes(node)?;
             let times = count(exits.lines().count(), "time");
             let code = exits.lines().last()?;
             Some(format!(

@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use itertools::Itertools as _;
+
 use super::format::{shortened, without_escapes};
 use super::levels::{is_fatal, is_rust_panic};
 use crate::capture::Transcript;
@@ -14,6 +16,8 @@ const END: u64 = 4 << 20;
 const START: u64 = 64 << 10;
 /// How many bytes of a line are quoted.
 const MAX_QUOTE: usize = 1000;
+/// How many bytes of a line are quoted if the message is recorded for each op.
+const MAX_SHORT_QUOTE: usize = 200;
 /// The number of lines that an excerpt takes from the start of a file.
 const FIRST_LINES: usize = 4;
 const LAST_LINES: usize = 12;
@@ -109,6 +113,13 @@ pub(crate) fn last_line(output: &Transcript) -> Option<String> {
     let text = bytes_at(output, from, end - from);
     let text = String::from_utf8_lossy(&text);
     text.lines().map(str::trim_end).rfind(|line| !line.is_empty()).map(str::to_owned)
+}
+
+/// Returns the last `count` non-empty lines of a redacted text, shortened and without colors.
+pub(crate) fn last_lines(text: &str, count: usize) -> Vec<String> {
+    let text = without_escapes(text);
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    lines.tail(count).map(|line| shortened(line, MAX_SHORT_QUOTE)).collect()
 }
 
 /// Returns the unredacted output from byte `offset` onward, limited to the last `END` bytes.

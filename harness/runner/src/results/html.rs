@@ -247,5 +247,5 @@ fn counts_of_coverage(coverage: &Coverage) -> Vec<String> {
         ("not tested", rest.not_tried().unwrap_or_default()),
     ];
     let lines = lines.into_iter().filter(|(_, list)| !list.is_empty());
-    lines.map(|(label, list)| format!("{label}: {list}")).collect()
+    lines.map(|(label, list)| format!("{label}: {list}")).chain(coverage.setbacks.lines()).collect()
 }

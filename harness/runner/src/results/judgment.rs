@@ -325,6 +325,11 @@ impl Facts<'_> {
 
         let required = RequiredFault::all(plan);
         let mut doubts = required.iter().filter_map(|fault| fault.doubt(played)).collect_vec();
+        if plan.faults.sweeps_requests() && !plan.injection.shares_requests {
+            let mut all = plan.injection.earlier_requests.clone();
+            all.merge(played.requests.table.rows());
+            doubts.extend(all.describe_gaps().map(|gaps| Reason::WritesUntested.because(gaps)));
+        }
         if plan.checks.strict {
             let is_optional = |kind: &&Untested| !required.contains(&RequiredFault::Kind(kind.fault.clone()));
             for kind in untested.iter().filter(is_optional) {
@@ -332,6 +337,15 @@ impl Facts<'_> {
             }
         }
         doubts
+    }
+
+    /// Returns a message if some command never succeeded. A slow command runs too rarely for
+    /// [`never_acknowledged`].
+    fn failing_command(&self) -> Option<String> {
+        let mut commands = self.plan.layout.repeated_commands();
+        let name = commands.find(|name| self.tally.by_f.get(*name).is_some_and(|counts| counts.ok == 0))?;
+        let error = self.recorder.with_log(|log| log.last_error_of(name).map(str::to_owned))?;
+        Some(format!("the command of `{name}` never succeeded; the last error: {error}"))
     }
 
     /// Returns the reasons why the run is inconclusive even if the checkers find no violation, for example
@@ -359,7 +373,8 @@ impl Facts<'_> {
             &mut self.stalled_election().into_iter().map(|(_, sentence)| sentence.clone()),
         );
         add(Reason::HarnessFailed, &mut state.suspected_hang.iter().cloned());
-        add(Reason::OpNeverSucceeded, &mut never_acknowledged(self.tally).into_iter());
+        let never_succeeded = self.failing_command().or_else(|| never_acknowledged(self.tally));
+        add(Reason::OpNeverSucceeded, &mut never_succeeded.into_iter());
         add(
             Reason::OutputUnsearched,
             &mut unsearched_for_findings(&self.observed.logs, &plan.layout).into_iter(),

@@ -1,6 +1,6 @@
 //! The layout of a system's cluster: its roles, ports and timeouts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,6 +61,8 @@ pub struct Layout {
     pub(crate) warnings: Vec<String>,
     /// The custom ops that the system file defines.
     pub(crate) ops: Arc<Ops>,
+    /// The names of the `ops` that run a command.
+    pub(crate) command_ops: BTreeSet<String>,
     /// The secret values that must not be recorded.
     pub(crate) secrets: Arc<Secrets>,
     /// The output of the nodes and commands.
@@ -91,6 +93,16 @@ impl Layout {
         self.ops.get(op).is_some_and(|spec| spec.idempotency.is_some())
     }
 
+    /// Returns the ops that run a command throughout the run, as opposed to only at its end.
+    pub(crate) fn repeated_commands(&self) -> impl Iterator<Item = &String> {
+        self.command_ops.iter().filter(|name| self.ops[*name].weight > 0)
+    }
+
+    /// True if clients keep running commands, such as a test suite, which can be slow.
+    pub fn repeats_commands(&self) -> bool {
+        self.repeated_commands().next().is_some()
+    }
+
     /// True if an invariant has `eventually`, and so limits the time that background work may take.
     pub fn has_deadlines(&self) -> bool {
         self.has_deadlines
@@ -117,6 +129,7 @@ impl Layout {
             defaults: BTreeMap::new(),
             warnings: Vec::new(),
             ops: Arc::default(),
+            command_ops: BTreeSet::new(),
             output: Capture::new(secrets.clone(), Duration::ZERO),
             secrets,
             can_check_durability: true,

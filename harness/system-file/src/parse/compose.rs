@@ -111,7 +111,8 @@ impl Reader<'_> {
         roles: &BTreeMap<String, Keys>,
     ) -> Result<(), ParseError> {
         if let Some((key, _)) = top_level.get_key_value("environment") {
-            return Err(self.error(key.span(), "with `compose`, `environment` belongs in the Compose file"));
+            let why = "with `compose`, `environment` belongs in the Compose file, or in an op with `run`";
+            return Err(self.error(key.span(), why));
         }
         if let Some(key) = top_level.keys().find(|key| NODE_KEYS.contains(&key.get_ref().as_str())) {
             let why = format!("with `compose`, `{}` belongs in a [role.NAME] table", key.get_ref());

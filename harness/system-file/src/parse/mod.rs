@@ -3,6 +3,7 @@
 mod compose;
 mod durability;
 mod invariants;
+mod op_commands;
 mod ops;
 mod order;
 mod reader;
@@ -24,6 +25,7 @@ use workload::registry::{Flag, Form};
 
 pub use self::compose::{compose_source, role_name_for};
 use self::invariants::InvariantEntry;
+use self::op_commands::RUN_HINT;
 use self::reader::{Keys, Names, NeedEntry, Reader, Scalar};
 use self::role::{FileFacts, NODE_KEYS, ROLE_KEYS, RoleEntry, SYSTEM_KEYS};
 use self::running::FaultEntry;
@@ -33,7 +35,7 @@ use crate::error::ParseError;
 use crate::files::Files;
 use crate::node_limits::MAX_NODES;
 use crate::placeholders::Known;
-use crate::timeouts::Timeouts;
+use crate::timeouts::{COMMAND_TIMEOUT, Timeouts};
 use crate::url::{Account, Environment, GivenLogin, Password};
 use crate::variation::Variation;
 
@@ -88,7 +90,7 @@ const EXTERNAL_DEFAULTS: [(&str, &str); 2] = [("rate", "100"), ("stay-open", "0"
 struct Document {
     name: Option<Spanned<String>>,
     about: Option<String>,
-    protocol: Spanned<String>,
+    protocol: Option<Spanned<String>>,
     client: Option<Spanned<Vec<String>>>,
     network: Option<Spanned<String>>,
     user: Option<Spanned<String>>,
@@ -145,6 +147,7 @@ struct TimeoutsEntry {
     start: Option<Spanned<String>>,
     setup: Option<Spanned<String>>,
     op: Option<Spanned<String>>,
+    command: Option<Spanned<String>>,
     client: Option<Spanned<String>>,
     failover: Option<Spanned<String>>,
 }
@@ -214,7 +217,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
     reader.known = Known::new(role_names, options.keys().cloned().collect());
 
     // Read how clients connect and log in.
-    let protocol = reader.protocol(&document.protocol, document.client)?;
+    let (protocol_name, protocol) = reader.protocol(document.protocol, document.client)?;
     let usual_login = protocol.built_in().and_then(|client| context.default_account(client));
     let has_running_nodes = document.role.values().chain([&reader.toml()?]).any(RoleEntry::is_running);
     let has_queries = document.invariant.iter().any(InvariantEntry::has_query);
@@ -232,11 +235,17 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
     let login = usual_login.map(|usual| given_login.over(usual));
 
     // A file that defines custom ops uses them as its default workload.
-    let mut application = reader.ops(&protocol, document.protocol.span())?;
+    let mut application = reader.ops(&protocol, protocol_name.span())?;
     application.invariants = reader.invariants(document.invariant, &application)?;
     let mut defaults = reader.defaults(document.defaults)?;
     if !application.ops.is_empty() {
         defaults.insert("workload".to_owned(), workload::application::NAME.to_owned());
+    }
+    // Test suites often reset shared data, so don't run a suite concurrently with itself.
+    let mut repeated_ops = application.ops.iter().filter(|(_, op)| op.weight > 0).peekable();
+    if repeated_ops.peek().is_some() && repeated_ops.all(|(name, _)| application.commands.contains_key(name))
+    {
+        defaults.entry("concurrency".to_owned()).or_insert("1".to_owned());
     }
 
     // With external nodes, use the proxy network, default to a low load, and allow only one role in
@@ -264,7 +273,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
 
     // Read the roles last, because they depend on the protocol, login, network and options.
     let facts = FileFacts {
-        protocol: document.protocol.get_ref(),
+        protocol: protocol_name.get_ref(),
         client_role,
         login: &given_login,
         network,
@@ -525,10 +534,13 @@ impl Reader<'_> {
     }
 
     fn timeouts(&self, entry: &TimeoutsEntry) -> Result<Timeouts, ParseError> {
+        // Always set the timeout of commands, so that it isn't inherited from an included system.
+        let command = self.timeout(entry.command.as_ref().or(entry.op.as_ref()))?;
         Ok(Timeouts {
             start: self.timeout(entry.start.as_ref())?,
             setup: self.timeout(entry.setup.as_ref())?,
             op: self.timeout(entry.op.as_ref())?,
+            command: command.or(Some(COMMAND_TIMEOUT)),
             client: self.timeout(entry.client.as_ref())?,
             failover: self.timeout(entry.failover.as_ref())?,
         })
@@ -548,7 +560,31 @@ impl Reader<'_> {
         Ok(name.into_inner())
     }
 
+    /// Reads the protocol, and returns it with its name. If every op runs a command, the name defaults to
+    /// `command`, and no client is needed.
     fn protocol(
+        &self,
+        name: Option<Spanned<String>>,
+        client: Option<Spanned<Vec<String>>>,
+    ) -> Result<(Spanned<String>, Speaks), ParseError> {
+        let needs_client = !self.has_only_commands()? || client.is_some();
+        let name = match name {
+            Some(name) => name,
+            None if needs_client => {
+                return Err(
+                    self.error(0..0, "missing field `protocol`, which is required unless every op has `run`")
+                );
+            }
+            None => Spanned::new(0..0, "command".to_owned()),
+        };
+        if name.get_ref() == "command" && !needs_client {
+            return Ok((name, Speaks::OnlyCommands));
+        }
+        let protocol = self.named_protocol(&name, client)?;
+        Ok((name, protocol))
+    }
+
+    fn named_protocol(
         &self,
         name: &Spanned<String>,
         client: Option<Spanned<Vec<String>>>,
@@ -558,7 +594,8 @@ impl Reader<'_> {
         match (name.get_ref().as_str(), known, client) {
             ("command", _, Some(client)) => Ok(Speaks::Command(self.command(client)?.words)),
             ("command", _, None) => {
-                Err(self.error(name.span(), "`command` needs a `client`: the program that executes ops"))
+                let why = format!("`command` needs a `client`: the program that executes ops{RUN_HINT}");
+                Err(self.error(name.span(), why))
             }
             (_, Some(known), None) => Ok(Speaks::Known(known)),
             (_, Some(known), Some(client)) => {

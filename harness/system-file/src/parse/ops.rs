@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use itertools::Itertools as _;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use toml::Spanned;
 use workload::application::{Argument, Idempotency, OpSpec, Ops};
 
+use super::op_commands::{COMMAND_KEYS, RUN_HINT};
 use super::reader::{Keys, Names, Reader};
 use super::requests::{Headers, REQUEST_KEYS, RequestContext, RequestEntry, names_in_braces};
 use super::sql_text::{self, Part};
@@ -22,6 +23,8 @@ use crate::placeholders::{Known, names_in_op};
 
 const KEYS: [&str; 5] = ["arguments", "final", "idempotent", "only-reads", "weight"];
 const LOGIN_KEYS: [&str; 3] = ["arguments", "expired", "page"];
+/// The keys that users are likely to try instead of `run`.
+const SYNONYMS_OF_RUN: [&str; 6] = ["client", "cmd", "command", "exec", "script", "start"];
 /// The keys at the top of a file that only the protocol `http` has.
 const HTTP_FILE_KEYS: [&str; 3] = ["cookies", "headers", "login"];
 
@@ -58,6 +61,7 @@ struct OpEntry {
     expired: Option<Vec<Spanned<u16>>>,
     page: Option<Spanned<Names>>,
     sql: Option<Spanned<Names>>,
+    run: Option<IgnoredAny>,
 }
 
 #[derive(Deserialize)]
@@ -106,7 +110,7 @@ impl Reader<'_> {
             return Err(self.error(span, "at least one op needs a `weight` above 0"));
         }
 
-        // Read each op's HTTP requests or SQL statements.
+        // Read each op's HTTP requests, SQL statements or command.
         let shared: SharedEntry = self.toml()?;
         self.reject_generated_secrets(&entries, &shared.secrets)?;
         let mut http = HttpApi::default();
@@ -114,18 +118,19 @@ impl Reader<'_> {
         match protocol {
             Speaks::Known(HTTP) => http = self.http_api(&entries, &shared, &mut ops)?,
             Speaks::Known(dialect) => {
-                for (name, entry) in &entries {
+                for (name, entry) in entries.iter().filter(|(_, entry)| entry.run.is_none()) {
                     let of_op = self.statements(entry, name.span(), *dialect == "postgres")?;
                     statements.insert(name.get_ref().clone(), of_op);
                 }
             }
-            Speaks::Command(_) => {}
+            Speaks::Command(_) | Speaks::OnlyCommands => {}
         }
         Ok(Application {
             secrets: &shared.secrets | &credentials(&http, &ops),
             ops: Arc::new(ops),
             http: Arc::new(http),
             statements: Arc::new(statements),
+            commands: self.op_commands()?,
             invariants: Vec::new(),
         })
     }
@@ -163,6 +168,17 @@ impl Reader<'_> {
         Ok(tables)
     }
 
+    /// True if the file has ops, and each of them runs a command.
+    pub(super) fn has_only_commands(&self) -> Result<bool, ParseError> {
+        let ops = self.toml::<Tables<Keys>>()?.op;
+        for keys in ops.values() {
+            if let Some(key) = keys.keys().find(|key| SYNONYMS_OF_RUN.contains(&key.get_ref().as_str())) {
+                return Err(self.error(key.span(), format!("unknown key `{key}`; did you mean `run`?")));
+            }
+        }
+        Ok(!ops.is_empty() && ops.values().all(|keys| keys.contains_key("run")))
+    }
+
     /// Rejects keys that this protocol doesn't support. Returns true if the file defines any ops.
     fn check_keys_of_ops(&self, protocol: &Speaks, span: Range<usize>) -> Result<bool, ParseError> {
         let Tables { op: ops, login } = self.toml::<Tables<Keys>>()?;
@@ -177,21 +193,31 @@ impl Reader<'_> {
         }
         let own_keys: &[&str] = match protocol {
             _ if ops.is_empty() && is_http => {
-                return Err(self.error(span, "the protocol `http` needs at least one [op.NAME] table"));
+                let why = format!("the protocol `http` needs at least one [op.NAME] table{RUN_HINT}");
+                return Err(self.error(span, why));
             }
             _ if ops.is_empty() => return Ok(false),
             Speaks::Known(HTTP) => &[&REQUEST_KEYS[..], &["steps"]].concat(),
             Speaks::Known("postgres" | "mysql") => &["sql"],
-            Speaks::Command(_) => &[],
+            Speaks::Command(_) | Speaks::OnlyCommands => &[],
             Speaks::Known(_) => {
-                return Err(self.error(span, "[op.NAME] needs the protocol http, postgres, mysql or command"));
+                let why = "[op.NAME] needs the protocol http, postgres, mysql or command; if every op has \
+                           `run`, remove `protocol`";
+                return Err(self.error(span, why));
             }
         };
 
         let of_login = login.iter().map(|keys| (keys.get_ref(), &LOGIN_KEYS[..]));
-        for (keys, general) in ops.values().map(|keys| (keys, &KEYS[..])).chain(of_login) {
+        let of_ops = [&KEYS[..], &COMMAND_KEYS].concat();
+        for (keys, general) in ops.values().map(|keys| (keys, &of_ops[..])).chain(of_login) {
             for key in keys.keys() {
                 self.check_name("key", key.get_ref(), key.span(), &[general, own_keys].concat())?;
+                if keys.contains_key("run") && own_keys.contains(&key.get_ref().as_str()) {
+                    return Err(self.error(key.span(), format!("an op with `run` cannot have `{key}`")));
+                }
+                if !keys.contains_key("run") && key.get_ref() == "environment" {
+                    return Err(self.error(key.span(), "`environment` is only for an op with `run`"));
+                }
                 if keys.contains_key("steps") && REQUEST_KEYS.contains(&key.get_ref().as_str()) {
                     return Err(self.error(key.span(), format!("with `steps`, `{key}` belongs in each step")));
                 }
@@ -291,6 +317,9 @@ impl Reader<'_> {
         let mut api = HttpApi { keeps_cookies: shared.cookies.unwrap_or(has_login), ..HttpApi::default() };
         for (name, sent) in self.op_tables::<RequestEntry>()? {
             let entry = &entries[&name];
+            if entry.run.is_some() {
+                continue;
+            }
             let spec = ops.get_mut(name.get_ref()).expect("each table is an op");
             let around = RequestContext {
                 shared_headers: &shared.headers,

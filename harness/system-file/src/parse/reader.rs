@@ -162,13 +162,19 @@ impl Reader<'_> {
     }
 
     pub(super) fn command(&self, words: Spanned<Vec<String>>) -> Result<CommandLine, ParseError> {
-        let span = words.span();
-        let words = words.into_inner();
-        if words.first().is_none_or(String::is_empty) {
-            return Err(self.error(span, "a command must be a list: the program, followed by its arguments"));
+        for word in words.get_ref() {
+            self.known.check(word).map_err(|why| self.error(words.span(), why))?;
         }
-        words.iter().try_for_each(|word| self.known.check(word)).map_err(|why| self.error(span, why))?;
-        Ok(CommandLine { words, files: self.files.clone() })
+        self.unchecked_command(words)
+    }
+
+    /// Reads a command without validating its placeholders.
+    pub(super) fn unchecked_command(&self, words: Spanned<Vec<String>>) -> Result<CommandLine, ParseError> {
+        if words.get_ref().first().is_none_or(String::is_empty) {
+            let why = "a command must be a list: the program, followed by its arguments";
+            return Err(self.error(words.span(), why));
+        }
+        Ok(CommandLine { words: words.into_inner(), files: self.files.clone() })
     }
 
     pub(super) fn optional_command(

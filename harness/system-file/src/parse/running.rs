@@ -30,8 +30,8 @@ const EXTERNAL_KEYS: [&str; 10] = [
 
 /// Names that a custom fault can't have, because `--nemesis` or the history already uses them. Built-in fault
 /// kinds are checked separately.
-const RESERVED_NAMES: [&str; 7] =
-    ["all", "invariants", "none", "observed-calls", "restart-all", "roles", "upgrade"];
+const RESERVED_NAMES: [&str; 8] =
+    ["all", "command-ops", "invariants", "none", "observed-calls", "restart-all", "roles", "upgrade"];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table with the commands `begin` and `heal`")]

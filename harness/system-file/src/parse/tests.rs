@@ -361,6 +361,64 @@ fn mistakes_in_ops_and_invariants_are_rejected() {
     }
 }
 
+fn parse_with_invariant(text: &str) -> Result<Description, String> {
+    parse(&format!("start = ['app']\n{text}\n[[invariant]]\nname = 'x'\ncommand = ['check']"))
+}
+
+#[test]
+fn commands_need_no_protocol_and_run_one_at_a_time() {
+    let file = parse_with_invariant(
+        "environment = { URL = '{address}', MODE = 'all' }
+        op.a = { run = ['test', '{id}'], arguments.id = 'uuid', environment.MODE = '{id}' }",
+    )
+    .unwrap();
+    assert_eq!(file.protocol, Speaks::OnlyCommands);
+    assert_eq!(file.defaults["concurrency"], "1");
+    let environment = &file.application.commands["a"].environment;
+    assert_eq!([&environment["URL"], &environment["MODE"]], ["{address}", "{id}"]);
+}
+
+#[test]
+fn commands_can_accompany_other_ops() {
+    for other in ["protocol = 'http'\nop.b.request = 'GET /'", "protocol = 'mysql'\nop.b.sql = 'SELECT 1'"] {
+        let file = parse_with_invariant(&format!("{other}\nop.a.run = ['test']")).unwrap();
+        assert_eq!(file.application.commands.keys().collect_vec(), ["a"]);
+        assert!(!file.application.ops["a"].only_reads && !file.defaults.contains_key("concurrency"));
+    }
+}
+
+#[test]
+fn timeout_of_commands_falls_back_to_the_timeout_of_ops() {
+    for (timeouts, seconds) in [("", 120), ("op = '3s'", 3), ("op = '3s', command = '9s'", 9)] {
+        let file =
+            parse_with_invariant(&format!("timeouts = {{ {timeouts} }}\nop.a.run = ['test']")).unwrap();
+        assert_eq!(file.timeouts.for_command().as_secs(), seconds);
+    }
+}
+
+#[test]
+fn mistakes_in_commands_are_rejected() {
+    let error = parse("start = ['app']\nop.a.run = ['test']").unwrap_err();
+    assert!(error.starts_with("line 2: an op with `run` needs an [[invariant]]"), "{error}");
+    for (text, words) in [
+        ("op.a.command = ['test']", "line 2: unknown key `command`; did you mean `run`?"),
+        ("protocol = 'http'", "`run = ["),
+        ("op.a.run = []", "a command must be a list"),
+        ("op.a.run = 'pytest -q'", "expected a list"),
+        ("op.a.run = ['test']\nop.b.request = 'GET /'", "missing field `protocol`"),
+        ("protocol = 'http'\nop.a = { run = ['test'], request = 'GET /' }", "cannot have `request`"),
+        ("protocol = 'http'\nop.a = { request = 'GET /', environment.A = '' }", "only for an op with `run`"),
+        ("op.a = { run = ['test', '{order_ix}'], arguments.order_id = 'uuid' }", "mean `{order_id}`?"),
+        ("op.a = { run = ['test', '{orderIx}'], arguments.orderId = 'uuid' }", "mean `orderId`?"),
+        ("op.a = { run = ['test'], environment.URL = '{adress}' }", "mean `{address}`?"),
+        ("op.a = { run = ['test'], arguments.port = 'unique' }", "`port` is already a placeholder"),
+        ("op.a.run = ['test', '{env.TOKEN}']", "only for HTTP requests"),
+    ] {
+        let error = parse_with_invariant(text).unwrap_err();
+        assert!(error.contains(words), "{text}: {error}");
+    }
+}
+
 fn parse_with_services(text: &str) -> Result<Description, ParseError> {
     let services = [("web1", 1), ("web2", 2), ("DB.main", 1), ("leader", 1)];
     let services = services.map(|(name, replicas)| (name.to_owned(), replicas)).into();

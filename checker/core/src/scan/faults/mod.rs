@@ -5,7 +5,7 @@ mod imported;
 use history::NemesisOp;
 use serde_json::Value;
 
-use crate::proof::{CALLS, CLOCK_RATE, HEAL, INTERRUPTED, INVARIANTS, ROLES, fault};
+use crate::proof::{CALLS, CLOCK_RATE, COMMAND_OPS, HEAL, INTERRUPTED, INVARIANTS, ROLES, fault};
 
 /// The interval of one fault, assembled from the nemesis lines that inject and heal it.
 pub struct FaultInterval<'a> {
@@ -101,7 +101,9 @@ fn own_intervals<'a>(lines: &[&'a NemesisOp]) -> Vec<FaultInterval<'a>> {
 pub fn fault_intervals(nemesis: &[NemesisOp]) -> Vec<FaultInterval<'_>> {
     let lines: Vec<_> = nemesis
         .iter()
-        .filter(|op| ![ROLES, CALLS, CLOCK_RATE, INVARIANTS, INTERRUPTED].contains(&op.f.as_str()))
+        .filter(|op| {
+            ![ROLES, CALLS, CLOCK_RATE, COMMAND_OPS, INVARIANTS, INTERRUPTED].contains(&op.f.as_str())
+        })
         .collect();
     if are_ours(&lines) { own_intervals(&lines) } else { imported::intervals(&lines) }
 }

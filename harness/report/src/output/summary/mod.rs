@@ -99,6 +99,13 @@ impl TerminalSummary {
         }
     }
 
+    /// Adds the counts of failed commands and automatic restarts, if there were any.
+    pub fn setbacks(&mut self, coverage: &Coverage) {
+        for (label, text) in coverage.setbacks.fields() {
+            self.field(label, text);
+        }
+    }
+
     /// Adds the `tested:` and `not tested:` lines.
     pub fn coverage(&mut self, coverage: &Coverage) {
         if let Some(tested) = coverage.tried() {

@@ -11,6 +11,11 @@
 //!
 //! Outcomes are recorded in the history and checked as usual. Malformed output is a bug in the program, not
 //! in the database, so it aborts the run with an error. So does an exit before any process has responded.
+//!
+//! [`ops`] runs commands that don't speak this protocol, such as test suites.
+
+pub(crate) mod ops;
+mod output;
 
 use std::os::fd::OwnedFd;
 use std::process::{ChildStdin, ChildStdout};
@@ -47,7 +52,8 @@ use crate::settings::layout::Ports;
 use crate::settings::options::Reads;
 use crate::settings::secrets::Secrets;
 
-/// The size in bytes above which the clients' stderr log is truncated.
+const PORTS: Ports = Ports::starting_at(7000);
+/// The size in bytes above which the log of clients or of failed commands is truncated.
 const MAX_STDERR_BYTES: u64 = 64 << 20;
 /// The maximum response size in bytes.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
@@ -118,11 +124,7 @@ impl Protocol for Command {
         } else {
             |workload| workload.offers(Via::Program)
         };
-        ProtocolSpec {
-            reads_locally: false,
-            starts_programs: true,
-            ..ProtocolSpec::new(Ports::starting_at(7000), can_execute)
-        }
+        ProtocolSpec { reads_locally: false, starts_programs: true, ..ProtocolSpec::new(PORTS, can_execute) }
     }
 
     fn client(&self, node: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
@@ -232,8 +234,9 @@ impl Client {
         }
         if let Some(line) = running.unsolicited_output() {
             return Err(ClientError::Program(format!(
-                "it printed `{:.200}` without being sent an op; it must print one line for each op",
-                secrets.concealed_body(&line)
+                "it printed `{:.200}` without being sent an op; it must print one line for each op{}",
+                secrets.concealed_body(&line),
+                run_hint(&line)
             )));
         }
 
@@ -320,8 +323,12 @@ fn record_outcome(
         let response = secrets.concealed_body(response.trim_end());
         ClientError::Program(format!("it responded to {sent} with `{response:.200}`: {why}"))
     };
-    let line: Line = serde_json::from_str(response)
-        .map_err(|error| malformed(&format!("expected a JSON line such as {{\"type\":\"ok\"}} ({error})")))?;
+    let line: Line = serde_json::from_str(response).map_err(|error| {
+        malformed(&format!(
+            "expected a JSON line such as {{\"type\":\"ok\"}} ({error}){}",
+            run_hint(response)
+        ))
+    })?;
     let error = || match &line.error {
         Some(Value::String(text)) => secrets.concealed(text),
         Some(other) => secrets.concealed(&other.to_string()),
@@ -359,6 +366,14 @@ fn record_outcome(
         Kind::Info => pending.unknown(error()),
     }
     Ok(())
+}
+
+/// Suggests an op with `run` if a program's output doesn't look like an attempt to speak the protocol.
+fn run_hint(output: &str) -> &'static str {
+    if output.trim_start().starts_with('{') {
+        return "";
+    }
+    "\n  hint: if the program is a test suite or a script, replace `client` with `run` in an [op.NAME] table"
 }
 
 impl Running {

@@ -246,6 +246,11 @@ impl OpLog {
         &self.names[number].last_error
     }
 
+    /// Like `last_error`, but takes the op's name instead of its ID.
+    pub(crate) fn last_error_of(&self, name: &str) -> Option<&str> {
+        self.names.iter().find(|known| known.text == name).map(|known| known.last_error.as_str())
+    }
+
     /// The response to the latest op with this name that was rejected because of the data.
     pub(super) fn last_rejection(&self, number: usize) -> &str {
         &self.names[number].last_rejection

@@ -17,7 +17,7 @@ use super::op_log::{LoggedOutcome, OpLog};
 use super::service_record::{Baseline, Group, Service, ServiceRecord};
 
 /// The number of consecutive failures needed to conclude that a kind of op or a node has stopped working.
-pub(super) const ENOUGH_FAILURES: u64 = 3;
+pub(crate) const ENOUGH_FAILURES: u64 = 3;
 /// The number of consecutive rejected writes after which a node is suspect, even if no fault preceded them.
 /// Shorter streaks are normal for clients that wait for a lock.
 const SUSPICIOUS_REJECTIONS: u64 = 100;
@@ -60,7 +60,7 @@ pub(crate) struct Gap {
     pub(crate) subject: String,
     /// The point since which the ops haven't worked, such as "the last fault".
     pub(super) since: String,
-    pub(super) attempts: u64,
+    pub(crate) attempts: u64,
     pub(super) last_error: String,
 }
 

@@ -61,7 +61,7 @@ use crate::execution::invariants::Evaluation;
 use crate::execution::online_check::OnlineCheck;
 use crate::execution::ops::{Ops, ops_of};
 use crate::execution::outcome::{ExecutionOutcome, RunState};
-use crate::execution::play::{Played, Player, Recovery, Retries};
+use crate::execution::play::{Extension, Played, Player, Recovery, Retries};
 use crate::execution::progress::{Live, Phase, Progress};
 use crate::execution::record::{Observed, RealRun};
 use crate::execution::recorder::Recorder;
@@ -310,6 +310,9 @@ impl Run {
             let roles = roles.iter().map(|role| (role.name().to_owned(), json!(role.nodes())));
             recorder.nemesis(proof::ROLES, Value::Object(roles.collect()))?;
         }
+        if self.plan.layout.repeats_commands() {
+            recorder.nemesis(proof::COMMAND_OPS, json!(self.plan.layout.command_ops))?;
+        }
 
         // Run clients and faults, while leaders and invariants are watched.
         let observer =
@@ -397,6 +400,10 @@ impl Run {
         if let Some(checks) = self.invariants.checks() {
             coverage.add(Fact::INVARIANT_CHECK, checks);
         }
+        coverage.setbacks.restarts = cluster.restarts_by_role();
+        for (name, counts) in recorder.tally().by_f.iter().filter(|(f, _)| layout.command_ops.contains(*f)) {
+            coverage.setbacks.add_command(name, counts.ok, counts.info);
+        }
         if self.plan.nodes.upgrade_to.is_some() {
             coverage.add(Fact::UPGRADE, cluster.upgraded_nodes());
         }
@@ -407,7 +414,15 @@ impl Run {
         let voters = self.plan.layout.roles.default_role().nodes().clone();
         let elections = ElectionWatch::new(election_timeout(&self.plan), voters, limit);
         let retries = Retries::new(&self.plan, limit);
-        Played::new(self.failovers(), elections, retries, observer.other_roles.clone(), self.ends_at_crash())
+        let extension = Extension::new(&self.plan);
+        Played::new(
+            self.failovers(),
+            elections,
+            retries,
+            extension,
+            observer.other_roles.clone(),
+            self.ends_at_crash(),
+        )
     }
 
     /// Runs the main phase, the heal and the final reads.
@@ -433,8 +448,9 @@ impl Run {
         if self.plan.layout.follows_leader {
             drive.follow(observer.leader.clone());
         }
-        // Warm up client programs, unless the run replays a script, whose ops have fixed times.
-        let warms_up = plan.system.protocol().spec().starts_programs && self.plan.load.script.is_none();
+        // Warm up client programs and commands, unless the run replays a script, whose ops have fixed times.
+        let starts_programs = plan.system.protocol().spec().starts_programs || plan.layout.repeats_commands();
+        let warms_up = starts_programs && self.plan.load.script.is_none();
         if warms_up && !self.warm_up(&mut drive, recorder).await? {
             return Ok(cluster);
         }
@@ -547,6 +563,10 @@ impl Run {
     async fn warm_up(&mut self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<bool, Error> {
         drive.warm_up(&self.cancel).await?;
         recorder.start_schedule();
+        // A slow command that has failed isn't silent, and may succeed next time.
+        if self.plan.layout.repeats_commands() {
+            return Ok(true);
+        }
         let counts = recorder.counts();
         let limit = self.plan.layout.timeouts.for_client();
         let is_silent = counts.ok + counts.fail == 0 && recorder.time().since(Time::default()) >= limit;

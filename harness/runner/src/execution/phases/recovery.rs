@@ -4,6 +4,8 @@
 //! continue until every kind of op that worked before has [worked
 //! again](crate::execution::coverage::service). They also continue until every node that isn't a standby has
 //! served them. Each step may take the whole recovery timeout before it counts as a failure.
+//!
+//! A command such as a test suite can outlast that timeout, so it also gets a minimum number of attempts.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +19,7 @@ use super::Run;
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::execution::aftermath::restart_error;
-use crate::execution::coverage::service::{Cause, Gap, Instead, Requirement};
+use crate::execution::coverage::service::{Cause, ENOUGH_FAILURES, Gap, Instead, Requirement};
 use crate::execution::doubt::{ATTEMPTS_WITHOUT_SUCCESS, Reason};
 use crate::execution::drive::{Drive, End};
 use crate::execution::recorder::{Recorder, Tally};
@@ -31,6 +33,8 @@ const HEAD_START: Duration = Duration::from_secs(1);
 const TIMEOUTS_WITHOUT_FAULTS: u32 = 3;
 /// The time that clients get to reconnect and try every kind of op, as a multiple of the op timeout.
 const TIMEOUTS_TO_RECONNECT: u32 = 15;
+/// The number of rounds per command after which the timeout applies, even if some op lacks attempts.
+const MAX_ROUNDS_PER_COMMAND: usize = 20;
 
 impl Run {
     /// Waits until the nodes of the healed cluster are ready. Records the start and the result of the wait in
@@ -162,6 +166,8 @@ impl Run {
         let mut limit = self.service_limit();
         let short_limit = (layout.timeouts.for_op() * TIMEOUTS_TO_RECONNECT).min(limit);
         let mut began = Instant::now();
+        let before_heal = if requirement.healed.is_some() { recorder.tally() } else { Tally::default() };
+        let max_extra_rounds = layout.repeated_commands().count() * MAX_ROUNDS_PER_COMMAND;
 
         if !self.plan.faults.is_empty() {
             drive.go_on();
@@ -190,7 +196,15 @@ impl Run {
             gaps.retain(|gap| gap.unserved_node().is_none_or(|node| !replicas.contains(&node)));
             let mut wanted = gaps.iter().filter_map(|gap| gap.op.clone()).collect_vec();
             let may_try_more = requirement.can_choose_ops() && began.elapsed() < short_limit;
-            let untried = if may_try_more { untried_ops(&layout.ops, &recorder.tally()) } else { Vec::new() };
+            let tally = recorder.tally();
+            let mut untried = if may_try_more { untried_ops(&layout.ops, &tally) } else { Vec::new() };
+            let mut lacks_attempts = false;
+            if requirement.can_choose_ops() && rounds < max_extra_rounds {
+                let commands = untried_commands(layout.repeated_commands(), &before_heal, &tally);
+                lacks_attempts =
+                    !commands.is_empty() || gaps.iter().any(|gap| gap.attempts < ENOUGH_FAILURES);
+                untried.extend(commands);
+            }
             if (gaps.is_empty() && untried.is_empty()) || !can_continue {
                 break gaps;
             }
@@ -199,7 +213,7 @@ impl Run {
             // hasn't invoked.
             if gaps.iter().any(|gap| gap.is_decisive || gap.cause != Cause::NotInvoked) {
                 last_failure = Instant::now();
-            } else if last_failure.elapsed() >= short_limit {
+            } else if last_failure.elapsed() >= short_limit && untried.is_empty() {
                 break gaps;
             }
             // A node may still be starting, or its clients may have to wait for a lease, so allow the longer
@@ -207,7 +221,7 @@ impl Run {
             if gaps.iter().any(needs_long_timeout) {
                 limit = limit.max(layout.timeouts.for_recovery());
             }
-            if began.elapsed() >= limit {
+            if began.elapsed() >= limit && !lacks_attempts {
                 let stalled = &cluster.nodes_stalled_by_disk_errors() - &repaired;
                 if stalled.is_empty() {
                     break gaps;
@@ -336,6 +350,19 @@ fn untried_ops(ops: &Ops, tally: &Tally) -> Vec<String> {
     chosen_by_clients.map(|(name, _)| name.clone()).filter(is_untried).collect()
 }
 
+/// Returns the commands that have never succeeded, and have failed only a few times since the tally `earlier`.
+fn untried_commands<'a>(
+    commands: impl Iterator<Item = &'a String>,
+    earlier: &Tally,
+    now: &Tally,
+) -> Vec<String> {
+    let is_untried = |name: &&String| {
+        let [earlier, now] = [earlier, now].map(|tally| tally.by_f.get(*name).copied().unwrap_or_default());
+        now.ok == 0 && now.info - earlier.info < ENOUGH_FAILURES
+    };
+    commands.filter(is_untried).cloned().collect()
+}
+
 #[cfg(test)]
 mod tests {
     use workload::application::OpSpec;
@@ -360,5 +387,17 @@ mod tests {
             }
         }
         assert_eq!(untried_ops(&ops, &tally), ["failed", "never"]);
+    }
+
+    #[test]
+    fn failures_during_faults_do_not_use_up_the_attempts_of_a_command() {
+        let tally = |counts: [(u64, u64); 3]| {
+            let names = ["broken", "unlucky", "works"].map(str::to_owned);
+            let counts = counts.map(|(ok, info)| Counts { ok, fail: 0, info });
+            Tally { by_f: names.into_iter().zip(counts).collect(), ..Tally::default() }
+        };
+        let earlier = tally([(0, 1), (0, 20), (1, 0)]);
+        let now = tally([(0, 4), (0, 22), (1, 0)]);
+        assert_eq!(untried_commands(now.by_f.keys(), &earlier, &now), ["unlucky"]);
     }
 }

@@ -111,11 +111,12 @@ fn programs(system: &FileDefinedSystem, roster: &Roster, plan: &Plan) -> Result<
     });
     let of_invariants =
         system.file.application.invariants.iter().filter_map(|invariant| invariant.rule.command());
+    let of_ops = system.file.application.commands.values().map(|command| ("run", &command.line));
     // Include all commands of the requested custom faults, so that no fault is injected whose heal program is
     // missing.
     let faults = plan.faults.names().into_iter().filter_map(|name| system.file.custom_faults.get(name));
     let of_faults = faults.flat_map(|fault| fault.commands.with_keys());
-    for (key, command) in of_roles.chain(of_file).chain(of_invariants).chain(of_faults) {
+    for (key, command) in of_roles.chain(of_file).chain(of_ops).chain(of_invariants).chain(of_faults) {
         path.find_program(command).map_err(|why| why.at(format!("`{key}`")))?;
     }
     for role in roster.roles.iter().filter(|role| role.program.is_none()) {

@@ -11,6 +11,7 @@ pub(super) fn obstacle(file: &Description, roster: &Roster) -> Option<String> {
     if let Speaks::Command(words) = &file.protocol {
         commands.push(("client", words));
     }
+    commands.extend(file.application.commands.values().map(|command| ("run", &command.line.words[..])));
     commands.extend(roster.agree.iter().map(|agree| ("agree", &agree.words[..])));
     for role in &roster.roles {
         commands.extend(role.spec.setup.iter().map(|setup| ("setup", &setup.words[..])));

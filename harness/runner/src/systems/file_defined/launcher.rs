@@ -9,8 +9,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use itertools::Itertools as _;
 use nemesis::{Link, NodeId};
 use nemesis_net::Launch;
+use report::RunDirectory;
+use serde_json::Value;
 use system_file::url::Host;
-use system_file::{CommandLine, Placeholders};
+use system_file::{CommandLine, OpCommand, Placeholders};
+use workload::application::text_of;
 
 use super::installed::SearchPath;
 use super::roster::{Role, Roster};
@@ -92,6 +95,18 @@ impl Launcher {
             self.values.set_address(&proxy.into());
         }
         self
+    }
+
+    /// Builds the command of an op for one invocation. The op's `arguments` become placeholders and variables.
+    pub(super) fn launch_op(mut self, command: &OpCommand, arguments: &Value) -> Launch {
+        for (name, value) in arguments.as_object().into_iter().flatten() {
+            self.values.set(name, text_of(value));
+        }
+        let mut launch = self.launch(&command.line);
+        for (name, value) in &command.environment {
+            launch.environment.push((name.into(), Some(self.values.fill(value).into())));
+        }
+        Launch { stderr: self.run_directory.join(RunDirectory::FAILED_COMMANDS), ..launch }
     }
 
     /// Fills in a command's placeholders and environment. A relative program path is resolved against the

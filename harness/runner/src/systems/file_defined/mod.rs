@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use history::Invocation;
 use nemesis::{NodeId, Roles};
 use nemesis_net::Launch;
 use nix::sys::signal::Signal;
@@ -45,7 +46,7 @@ use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::claims::Claims;
 use crate::cluster::interface::client_entry::{ClientEntry, IdentityCheck};
 use crate::cluster::interface::pagination::LatestPages;
-use crate::cluster::interface::protocol::{Probe, Protocol};
+use crate::cluster::interface::protocol::{Client, Probe, Protocol};
 use crate::cluster::interface::system::{Commands, System};
 use crate::cluster::interface::system_spec::SystemSpec;
 use crate::cluster::plan::Plan;
@@ -276,6 +277,16 @@ impl System for FileDefinedSystem {
         })
     }
 
+    fn client(&self, node: NodeId, endpoints: &Endpoints, plan: &Plan) -> Box<dyn Client> {
+        let of_protocol = || self.protocol.client(node, endpoints, plan.load.reads);
+        if self.file.application.commands.is_empty() {
+            return of_protocol();
+        }
+        let mut commands = command_ops(&self.file, &self.launchers, &self.programs, &self.secrets);
+        commands.timeout = plan.layout.timeouts.for_command();
+        commands.into_client(node, endpoints, Some(of_protocol()))
+    }
+
     fn check(&self, plan: &Plan) -> Result<(), Error> {
         secrets::resolve(&self.file, &plan.nodes.settings, &self.secrets)?;
         check::plan(self, &self.roster_of(plan)?, plan)
@@ -354,6 +365,7 @@ impl System for FileDefinedSystem {
             timeouts: roster.timeouts,
             defaults: self.file.defaults.clone(),
             ops: secrets::with_placeholders(self.running.ops(&self.file), &self.secrets),
+            command_ops: self.file.application.commands.keys().cloned().collect(),
             secrets: Arc::clone(&self.secrets),
             output: self.programs.output.clone(),
             can_check_durability: invariants::can_check_durability(&self.file),
@@ -454,6 +466,7 @@ fn protocol_of(
     let has_custom_ops = !file.application.ops.is_empty();
     let name = match &file.protocol {
         Speaks::Known(name) => *name,
+        Speaks::OnlyCommands => return Box::new(command_ops(file, launchers, programs, secrets)),
         Speaks::Command(words) => {
             let command = CommandLine::new(words.clone(), file.files.clone());
             let launchers = launchers.clone();
@@ -493,6 +506,27 @@ fn protocol_of(
         data.protocol()
     } else {
         (client(name).create)(login)
+    }
+}
+
+/// Prepares the ops that run a command.
+fn command_ops(
+    file: &Description,
+    launchers: &Launchers,
+    programs: &Programs,
+    secrets: &Arc<Secrets>,
+) -> registry::CommandOps {
+    let commands = file.application.commands.clone();
+    let launchers = launchers.clone();
+    registry::CommandOps {
+        names: commands.keys().cloned().collect(),
+        launch: Arc::new(move |node, endpoints: &Endpoints, op: &Invocation| {
+            launchers.of(node, endpoints).for_client().launch_op(&commands[&op.f], &op.value)
+        }),
+        programs: programs.clone(),
+        secrets: Arc::clone(secrets),
+        timeout: file.timeouts.for_command(),
+        primary: file.primary,
     }
 }
 

@@ -61,7 +61,8 @@ impl Writes {
         }
 
         let is_fault = |f: &str| {
-            ![proof::INVARIANTS, proof::ROLES, proof::CALLS].contains(&f) && !f.starts_with("await")
+            let descriptions = [proof::INVARIANTS, proof::ROLES, proof::CALLS, proof::COMMAND_OPS];
+            !descriptions.contains(&f) && !f.starts_with("await")
         };
         writes.faults =
             history.nemesis.iter().filter(|line| is_fault(&line.f)).map(|line| line.index).collect();
