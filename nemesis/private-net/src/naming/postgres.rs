@@ -168,7 +168,8 @@ impl Postgres {
             }
             // The `Parse`, `Bind`, `Execute` and `Close` messages of the extended query protocol.
             b'P' => {
-                self.statements.insert(first, Statement::parse(Text { bytes: second, dialect, is_truncated }))
+                self.statements
+                    .insert(first, Statement::parse(Text { bytes: second, dialect, is_truncated }));
             }
             b'B' => self.portals.insert(first, self.statements.get(second)),
             b'E' => self.session.execute(self.portals.get(first)),

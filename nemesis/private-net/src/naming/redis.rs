@@ -246,7 +246,7 @@ impl Elements {
                 element.is_empty = count == 0;
             }
             b'+' | b':' => {
-                element.text = String::from_utf8_lossy(&rest[..rest.len().min(MAX_WORD_LENGTH)]).into()
+                element.text = String::from_utf8_lossy(&rest[..rest.len().min(MAX_WORD_LENGTH)]).into();
             }
             _ => require(b"-_,#(".contains(&kind))?,
         }

@@ -57,7 +57,7 @@ impl Parser for Http2 {
             match (piece, self.streams.get_mut(&id)) {
                 // Headers on an older stream are trailers.
                 (Piece::Headers(headers), _) if id > self.last_stream_id => {
-                    self.open(id, &headers, events)?
+                    self.open(id, &headers, events)?;
                 }
                 (Piece::Reset, _) => _ = self.streams.remove(&id),
                 (Piece::Data(data), Some(Stream::Grpc(call))) => call.client_sent(data, events),
