@@ -24,7 +24,7 @@ pub use self::counts::{Access, Gap, Occasions, RequestCounts};
 use self::counts::{Point, Target};
 use self::planner::{Arrival, Plan, Planner};
 use self::startup::{Phase, Startups};
-use crate::schedule::moment::literal_pattern;
+use crate::schedule::moment::{is_http, literal_pattern};
 use crate::{
     Activity, Faults, Link, Moment, Nemesis, NodeId, Nodes, RequestFault, Roles, Sever, Span, Step, Time,
 };
@@ -141,6 +141,12 @@ impl RequestTraps {
         self.is_armed = true;
     }
 
+    /// Records that the clients have started, which may be long before the first call of
+    /// [`arm`](RequestTraps::arm). A request that was sent earlier doesn't depend on their operations.
+    pub fn on_clients_started(&mut self) {
+        self.startups.has_clients = true;
+    }
+
     /// Moves the end of the run to `limit`.
     pub fn extend_to(&mut self, limit: Time) {
         self.planner.end_at(limit);
@@ -175,12 +181,15 @@ impl RequestTraps {
         // Keep startup requests, such as migrations, out of the catalog unless a step is waiting for them.
         let is_awaited = self.steps.values().any(|trap| trap.moment.matches(name));
         if is_awaited || matches!(phase, Phase::Work { .. }) {
-            key = self.catalog.learn(key);
+            key = self.catalog.learn(key, access);
         }
         if let Some(row) = self.catalog.rows.get_mut(&key) {
             row.count_request(access, phase == Phase::Work { is_background: true });
-            let has_restarted = self.startups.has_just_restarted(link.from, self.now);
-            self.planner.note_causes(row, link.from, has_restarted);
+            // Provoking a request is pointless if its sender isn't ready for faults yet.
+            if !self.down.contains(&link.from) {
+                let has_restarted = self.startups.has_just_restarted(link.from, self.now);
+                self.planner.note_causes(row, link.from, has_restarted);
+            }
         }
         self.observe(link, name, key, Point::Request)
     }
@@ -244,10 +253,14 @@ impl RequestTraps {
     /// Counts a request or response, and decides whether it gets a fault.
     fn observe(&mut self, link: Link, name: &str, key: Key, point: Point) -> Option<u64> {
         let is_exposed = !self.down.contains(&link.from) && !self.down.contains(&link.to);
-        let mut arrival = Arrival { id: self.next_id, link, key: &key, point, follows_pause: false };
+        let is_resuming = self.startups.has_just_restarted(link.from, self.now);
+        let mut arrival =
+            Arrival { id: self.next_id, link, key: &key, point, is_resuming, follows_pause: false };
         let mut may_have_content = self.now < WARM_UP;
         if let Some(row) = self.catalog.rows.get_mut(&key) {
             self.planner.observe(&mut arrival, row, is_exposed);
+            // Many HTTP writes never return content, so don't wait for it.
+            may_have_content &= !(row.access.may_write() && is_http(name));
             may_have_content |= row.has_content();
         }
         // Skip senders that are down. A dead node wouldn't notice the fault, and a restarting node may

@@ -155,8 +155,12 @@ pub(crate) fn literal_pattern(name: &str) -> String {
 /// `POST /rpc (append)`.
 fn endpoint(name: &str) -> Option<&str> {
     let (endpoint, _) = name.split_once(" (")?;
-    let (_, path) = endpoint.split_once(' ')?;
-    path.starts_with('/').then_some(endpoint)
+    is_http(endpoint).then_some(endpoint)
+}
+
+/// True if this is the name of an HTTP request, such as `GET /orders`.
+pub(crate) fn is_http(name: &str) -> bool {
+    name.split_once(' ').is_some_and(|(_, path)| path.starts_with('/'))
 }
 
 fn matches_whole(pattern: &str, text: &str) -> bool {

@@ -9,13 +9,16 @@ use std::mem;
 
 use itertools::Itertools as _;
 
-use super::counts::RequestCounts;
+use super::counts::{Access, RequestCounts};
 use super::row::Row;
 use crate::schedule::moment::LITERAL_STAR;
 use crate::{Faults, RequestFault, Roles};
 
-/// The maximum number of request names for each pair of roles.
-const MAX_NAMES: usize = 256;
+/// The maximum number of request names for each pair of roles. No run can test this many writes, so one that
+/// reaches the limit is *unknown* anyway.
+const MAX_NAMES: usize = 1024;
+/// A pair of roles with this many names gets no further reads, which leaves room for its writes.
+const MAX_READS: usize = 256;
 /// The maximum number of different words after one prefix before they are merged. Most applications have
 /// fewer tables or routes than this.
 const MAX_VARIANTS: usize = 40;
@@ -74,12 +77,13 @@ impl Catalog {
 
     /// Adds a row if the key is new and there is room. Returns the row's key, which differs from `key` if the
     /// new row caused a merge, as from `GET /users/alice` to `GET /users/*`.
-    pub(super) fn learn(&mut self, key: Key) -> Key {
+    pub(super) fn learn(&mut self, key: Key, access: Access) -> Key {
         if self.rows.contains_key(&key) {
             return key;
         }
         let has_same_roles = |other: &&Key| other.from == key.from && other.to == key.to;
-        if self.rows.keys().chain(&self.families).filter(has_same_roles).count() >= MAX_NAMES {
+        let limit = if access.may_write() { MAX_NAMES } else { MAX_READS };
+        if self.rows.keys().chain(&self.families).filter(has_same_roles).count() >= limit {
             self.overflows.insert((key.from.clone(), key.to.clone()));
             return key;
         }

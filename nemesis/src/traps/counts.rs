@@ -17,6 +17,9 @@ use crate::{Activity, RequestFault};
 
 /// A request or response that occurred in fewer seconds than this is too rare to be required.
 const MIN_OCCASIONS: u64 = 5;
+/// A request that was sent this many times needs only two occasions. It isn't rare: either the run was short,
+/// or the sender was down for most of it.
+const MANY: u64 = 20;
 /// The number of faults of each kind that unnamed traffic needs, because it mixes many different requests.
 const UNNAMED_TRIES: u64 = 8;
 
@@ -52,6 +55,8 @@ pub(super) enum Point {
 }
 
 impl Point {
+    const ALL: [Point; 3] = [Point::Request, Point::Response, Point::EmptyResponse];
+
     pub(super) fn activity(self) -> Activity {
         if self == Point::Request { Activity::Request } else { Activity::Response }
     }
@@ -89,10 +94,13 @@ impl Occasions {
         }
     }
 
+    /// Adds the occasions of another run. A run's first sighting counts even if no fault could hit it, so
+    /// first sightings don't add up.
     pub(super) fn add(&mut self, other: Occasions) {
-        self.request += other.request;
-        self.response += other.response;
-        self.empty_response += other.empty_response;
+        for point in Point::ALL {
+            let own = self.at_mut(point);
+            *own += other.at(point).saturating_sub((*own).min(1));
+        }
     }
 
     /// Returns the points at which this fault should hit. There are none for a fault at the response to a
@@ -104,7 +112,7 @@ impl Occasions {
             // A read that found nothing is usually an idle poll, and tests less than one that found something.
             Point::EmptyResponse => self.empty_response > 0 && (access.may_write() || self.response == 0),
         };
-        [Point::Request, Point::Response, Point::EmptyResponse]
+        Point::ALL
             .into_iter()
             .filter(move |point| point.activity() == fault.activity())
             .filter(is_useful)
@@ -186,7 +194,14 @@ impl RequestCounts {
 
     /// True if the request may write, and is common enough to be hit.
     pub fn is_important(&self) -> bool {
-        self.access.may_write() && self.occasions.request >= MIN_OCCASIONS
+        self.is_required_at(Point::Request)
+    }
+
+    fn is_required_at(&self, point: Point) -> bool {
+        let occasions = self.occasions.at(point);
+        let is_usual = 2 * occasions >= self.occasions.request;
+        let is_common = occasions >= MIN_OCCASIONS || (occasions >= 2 && is_usual && self.seen >= MANY);
+        self.access.may_write() && is_common
     }
 
     /// Returns the requested faults that this request still lacks.
@@ -198,7 +213,7 @@ impl RequestCounts {
                 request: self,
                 fault: target.fault,
                 is_at_empty: target.point == Point::EmptyResponse,
-                is_required: self.access.may_write() && self.occasions.at(target.point) >= MIN_OCCASIONS,
+                is_required: self.is_required_at(target.point),
                 missing_tries,
             })
         })
@@ -223,6 +238,12 @@ impl RequestCounts {
         if self.can_get(fault) {
             self.faults.entry(fault.name().to_owned()).or_default();
         }
+    }
+
+    /// Takes back all injected faults, because their run couldn't have shown a violation.
+    pub fn forget_faults(&mut self) {
+        self.faults.values_mut().for_each(|times| *times = 0);
+        self.faults_at_empty.clear();
     }
 
     /// Adds the counts of the same request from another run.

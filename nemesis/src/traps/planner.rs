@@ -89,6 +89,8 @@ pub(super) struct Arrival<'a> {
     pub(super) link: Link,
     pub(super) key: &'a Key,
     pub(super) point: Point,
+    /// True if the sender has restarted, and hasn't had time to resume its work.
+    pub(super) is_resuming: bool,
     /// True if it hasn't occurred for a while. `Planner::observe` sets this.
     pub(super) follows_pause: bool,
 }
@@ -116,6 +118,8 @@ struct RecentFault {
     id: u64,
     link: Link,
     cause: Cause,
+    /// True if this is the first try at a write, whose consequences must not be hidden.
+    is_first: bool,
     began: Time,
     ended: Option<Time>,
 }
@@ -138,6 +142,8 @@ pub(super) struct Planner {
     end: Time,
     /// The time after which the rounds have only network faults, unless only kills were requested.
     kills_end: Time,
+    /// The time after which a request can no longer become common enough to be required.
+    occasions_end: Time,
     max_turn: Duration,
     urgency: Urgency,
     /// The class whose round is in progress. `None` during the warm-up, and while a write is urgent.
@@ -170,6 +176,7 @@ impl Planner {
             now: zero,
             end: zero,
             kills_end: zero,
+            occasions_end: zero,
             max_turn: Duration::ZERO,
             urgency: Urgency::default(),
             turn: None,
@@ -194,6 +201,8 @@ impl Planner {
         let length = limit.since(zero);
         self.end = zero.after(length.saturating_sub(COOL_DOWN.min(length / 10)));
         self.kills_end = zero.after(length / 5 * 4);
+        // A long run may be extended for its gaps, and must know them by the time that is decided.
+        self.occasions_end = zero.after(length.saturating_sub((2 * COOL_DOWN).min(length / 10)));
         self.max_turn = MAX_TURN.min(length / 2);
     }
 
@@ -252,7 +261,14 @@ impl Planner {
         let work_time = self.urgency.observe(&arrival.key.from, self.now);
         let last = row.sighting(arrival.point);
         arrival.follows_pause = last.is_none_or(|last| work_time >= last.work_time + PAUSE);
-        row.count_sighting(arrival.point, self.now, work_time, is_exposed);
+
+        // Some responses occur only at a retry, such as zero rows for an idempotent insert. Those are spared.
+        let is_retried = arrival.point != Point::Request && self.may_be_retry(arrival.key);
+        if is_exposed && !is_retried && self.now < self.occasions_end {
+            row.count_sighting(arrival.point, self.now, work_time);
+        } else {
+            row.count_sheltered(arrival.point);
+        }
     }
 
     /// Returns the fault for this request or response, if it gets one.
@@ -261,17 +277,19 @@ impl Planner {
         if self.now < WARM_UP || self.now >= self.end || self.must_spare(arrival) {
             return None;
         }
+        let mut is_first = false;
         let plan = if let Some(plan) = self.provoke(arrival, catalog) {
             plan
         } else {
             let row = catalog.rows.get_mut(key)?;
             let (target, tries) = self.choose(arrival, row)?;
             *row.attempts.entry(target).or_default() += 1;
+            is_first = Rank::of(key, row, target, tries).is_some();
             self.provoked = None;
             self.vary(target.fault, tries, &key.from)
         };
         let cause = Cause { key: key.clone(), point, plan };
-        self.faults.push(RecentFault { id, link, cause, began: self.now, ended: None });
+        self.faults.push(RecentFault { id, link, cause, is_first, began: self.now, ended: None });
         self.last_busy = self.now;
         self.provocations.clear();
         Some(plan)
@@ -282,19 +300,20 @@ impl Planner {
         if let Some((provoked, _)) = &self.provoked {
             return provoked != *key;
         }
-        // A request that recently got a fault may be its retry, which must succeed to expose a duplicate
-        // write. For unnamed traffic, only faults that have ended count. All of it shares one key, so one held
-        // connection would otherwise exempt the whole link.
-        let is_named = key.pattern != RequestCounts::UNNAMED;
-        let may_be_retry =
-            self.recent().any(|fault| fault.cause.key == **key && (is_named || fault.ended.is_some()));
-
         let may_be_exiting = |node: NodeId| {
             let is_fresh = |fault: &RecentFault| fault.is_within(CRASH_ONLY_REACTION, self.now);
             self.crash_only.contains(&node)
                 && self.faults.iter().any(|fault| fault.disturbs(node) && is_fresh(fault))
         };
-        may_be_retry || may_be_exiting(link.from) || may_be_exiting(link.to)
+        self.may_be_retry(key) || may_be_exiting(link.from) || may_be_exiting(link.to)
+    }
+
+    /// True if this request has just had a fault. Its retry must succeed to expose a duplicate write.
+    fn may_be_retry(&self, key: &Key) -> bool {
+        // For unnamed traffic, only faults that have ended count. All of it shares one key, so one held
+        // connection would otherwise exempt the whole link.
+        let is_named = key.pattern != RequestCounts::UNNAMED;
+        self.recent().any(|fault| fault.cause.key == *key && (is_named || fault.ended.is_some()))
     }
 
     /// Returns the most important target that may be hit now, with its number of tries.
@@ -318,7 +337,10 @@ impl Planner {
         }
         // Randomly skip requests that couldn't be parsed, such as TLS traffic. Otherwise, the fault would
         // mostly hit the first request of a transaction.
-        if key.pattern == RequestCounts::UNNAMED && !self.rng.random_ratio(1, UNNAMED_WEIGHT) {
+        if key.pattern == RequestCounts::UNNAMED
+            && !arrival.follows_pause
+            && !self.rng.random_ratio(1, UNNAMED_WEIGHT)
+        {
             return None;
         }
         // If the response needs faults too, let half of the requests pass. Otherwise, the faults on the
@@ -340,11 +362,19 @@ impl Planner {
         let class = Class::of(target.fault);
         let is_rare = row.seen * RARITY <= self.median_seen;
         let rank = Rank::of(key, row, target, tries);
+        // After a restart, wait for the writes. A fault at the first poll could cause the next restart.
+        if arrival.is_resuming && !row.access.may_write() && self.crash_only.contains(&arrival.link.from) {
+            return false;
+        }
         if self.provoked.is_some() {
             return rank.is_some() || self.is_in_round(key, target, tries);
         }
         if rank.is_some() && arrival.follows_pause {
-            return self.held() < 2 * MAX_HELD;
+            let would_hide = |fault: &RecentFault| fault.is_first && fault.disturbs(arrival.link.from);
+            return match class {
+                Class::Network => self.held() < 2 * MAX_HELD,
+                Class::Kills => !self.recent().any(would_hide),
+            };
         }
         let Some(urgent) = self.urgency.best() else {
             return self.is_in_round(key, target, tries) && self.is_ready(class, is_rare);

@@ -58,11 +58,16 @@ impl Row {
         self.is_background |= is_background;
     }
 
-    /// Records a request or response. `is_exposed` is true if a fault may hit it.
-    pub(super) fn count_sighting(&mut self, point: Point, time: Time, work_time: Duration, is_exposed: bool) {
+    /// Records a request or response that no fault can hit. It still shows which faults are possible.
+    pub(super) fn count_sheltered(&mut self, point: Point) {
+        let occasions = self.occasions.at_mut(point);
+        *occasions = (*occasions).max(1);
+    }
+
+    /// Records a request or response that a fault may hit.
+    pub(super) fn count_sighting(&mut self, point: Point, time: Time, work_time: Duration) {
         let mut last_occasion = self.sighting(point).map(|sighting| sighting.last_occasion);
-        // Always count the first sighting, because it shows which faults are possible.
-        if last_occasion.is_none_or(|last| is_exposed && time.since(last) >= OCCASION) {
+        if last_occasion.is_none_or(|last| time.since(last) >= OCCASION) {
             *self.occasions.at_mut(point) += 1;
             last_occasion = None;
         }

@@ -27,6 +27,10 @@ const MAX_STARTUP: Duration = Duration::from_secs(10);
 const MIN_PERIOD: Duration = Duration::from_secs(1);
 /// The minimum silence of a node that restarts unnoticed.
 const MIN_DOWNTIME: Duration = Duration::from_millis(300);
+/// A shorter silence may only be a reconnect, which repeats the queries that set up a connection.
+const TYPICAL_DOWNTIME: Duration = Duration::from_secs(1);
+/// A process that sends a request this many times is working, for example on a backlog.
+const MAX_REPEATS: u32 = 20;
 /// The maximum number of suspected names for each node. Further names count as ordinary requests.
 const MAX_SUSPECTS: usize = 1024;
 
@@ -42,7 +46,10 @@ pub(super) enum Phase {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Startups(BTreeMap<NodeId, Node>);
+pub(super) struct Startups {
+    nodes: BTreeMap<NodeId, Node>,
+    pub(super) has_clients: bool,
+}
 
 #[derive(Debug, Default)]
 struct Node {
@@ -58,6 +65,8 @@ struct Node {
     last_request: Time,
     /// The time of the last request that followed a silence.
     resumed: Time,
+    /// The length of that silence.
+    silence: Duration,
 }
 
 #[derive(Debug)]
@@ -71,8 +80,8 @@ struct Suspect {
 #[derive(Debug, Default)]
 struct Process {
     began: Time,
-    /// When this process first sent each suspected name.
-    first_sent: BTreeMap<Key, Time>,
+    /// When this process first sent each suspected name, and how often it has sent it.
+    sent: BTreeMap<Key, (Time, u32)>,
     /// True if a fault may have made this process exit.
     is_disturbed: bool,
 }
@@ -80,7 +89,7 @@ struct Process {
 impl Startups {
     /// Records that the node's next request comes from a new process.
     pub(super) fn on_exit(&mut self, node: NodeId) {
-        if let Some(node) = self.0.get_mut(&node) {
+        if let Some(node) = self.nodes.get_mut(&node) {
             node.has_started = true;
             node.process = None;
         }
@@ -88,19 +97,21 @@ impl Startups {
 
     /// Records that a fault has affected the node.
     pub(super) fn on_fault(&mut self, node: NodeId) {
-        if let Some(process) = self.0.get_mut(&node).and_then(|node| node.process.as_mut()) {
+        if let Some(process) = self.nodes.get_mut(&node).and_then(|node| node.process.as_mut()) {
             process.is_disturbed = true;
         }
     }
 
     /// True if the node has been sending requests for long enough to tell its regular work from its startup.
     pub(super) fn is_warm(&self, node: NodeId, now: Time) -> bool {
-        self.0.get(&node).is_some_and(|node| now.since(node.first_request) >= WARM_UP.since(Time::default()))
+        self.nodes
+            .get(&node)
+            .is_some_and(|node| now.since(node.first_request) >= WARM_UP.since(Time::default()))
     }
 
     /// True if the node has restarted, and its new process has only just begun to send requests.
     pub(super) fn has_just_restarted(&self, node: NodeId, now: Time) -> bool {
-        self.0.get(&node).is_some_and(|node| {
+        self.nodes.get(&node).is_some_and(|node| {
             node.has_started && node.process.as_ref().is_some_and(|new| now.since(new.began) < MIN_STARTUP)
         })
     }
@@ -120,16 +131,17 @@ impl Startups {
         let suspect = if is_known { None } else { self.find_suspect(key) };
         let suspect = suspect.map(|suspect| (suspect.is_background, suspect.max_age));
 
-        let node = self.0.entry(sender).or_insert_with(|| Node { first_request: now, ..Node::default() });
+        let node = self.nodes.entry(sender).or_insert_with(|| Node { first_request: now, ..Node::default() });
         if now.since(node.last_request) >= MIN_DOWNTIME {
             node.resumed = now;
+            node.silence = now.since(node.last_request);
         }
         node.last_request = now;
         if suspect.is_some() && node.seems_restarted(key, now, catalog) {
             node.has_started = true;
-            let first_sent = BTreeMap::from([(key.clone(), now)]);
-            node.process = Some(Process { began: node.resumed, first_sent, is_disturbed: false });
-            return Phase::UnnoticedRestart;
+            let sent = BTreeMap::from([(key.clone(), (now, 1))]);
+            node.process = Some(Process { began: node.resumed, sent, is_disturbed: false });
+            return if node.silence >= TYPICAL_DOWNTIME { Phase::UnnoticedRestart } else { Phase::Startup };
         }
 
         let process = node.process.get_or_insert_with(|| Process { began: now, ..Process::default() });
@@ -137,8 +149,10 @@ impl Startups {
         node.is_working |= is_known;
         node.has_started |= age >= if node.is_working { MIN_STARTUP } else { MAX_STARTUP };
         if let Some((is_background, max_age)) = suspect {
-            let first_sent = *process.first_sent.entry(key.clone()).or_insert(now);
-            let is_work = has_load && (now.since(first_sent) >= MIN_PERIOD || age >= max_age);
+            let (first_sent, times) = process.sent.entry(key.clone()).or_insert((now, 0));
+            *times = times.saturating_add(1);
+            let recurs = now.since(*first_sent) >= MIN_PERIOD || *times >= MAX_REPEATS;
+            let is_work = has_load && (recurs || age >= max_age);
             return if is_work { Phase::Work { is_background } } else { Phase::Startup };
         }
         if is_known || node.has_started || node.suspects.len() >= MAX_SUSPECTS {
@@ -146,13 +160,13 @@ impl Startups {
         }
         // Allow for a slower restart. The age is unknown before the load, because time doesn't advance then.
         let max_age = if has_load { MAX_STARTUP.min(2 * age + MIN_STARTUP) } else { MAX_STARTUP };
-        node.suspects.push(Suspect { key: key.clone(), is_background: !has_load, max_age });
-        process.first_sent.insert(key.clone(), now);
+        node.suspects.push(Suspect { key: key.clone(), is_background: !self.has_clients, max_age });
+        process.sent.insert(key.clone(), (now, 1));
         Phase::Startup
     }
 
     fn find_suspect(&self, key: &Key) -> Option<&Suspect> {
-        self.0.values().flat_map(|node| &node.suspects).find(|suspect| suspect.key == *key)
+        self.nodes.values().flat_map(|node| &node.suspects).find(|suspect| suspect.key == *key)
     }
 }
 
@@ -162,7 +176,7 @@ impl Node {
         let Some(process) = &self.process else { return false };
         let first = self.suspects.iter().find(|suspect| !catalog.rows.contains_key(&suspect.key));
         process.is_disturbed
-            && process.first_sent.get(key).is_some_and(|sent| *sent < self.resumed)
+            && process.sent.get(key).is_some_and(|(sent, _)| *sent < self.resumed)
             && now.since(self.resumed) < MIN_STARTUP
             && first.is_some_and(|first| first.key == *key)
     }

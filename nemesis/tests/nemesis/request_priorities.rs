@@ -163,6 +163,41 @@ fn common_writes_of_the_requested_sender_are_required() {
 }
 
 #[test]
+fn frequent_write_is_required_even_in_a_short_run() {
+    let run = Run::play(&sweep("requests"), &[], 4, |run, _| {
+        run.call("POST /a", false);
+    });
+    assert!(required_gaps(&run).contains(&"kill at POST /a".to_owned()));
+}
+
+#[test]
+fn response_that_only_a_retry_gets_is_not_required() {
+    let run = Run::play(&sweep("lose-response"), &[], 120, |run, _| {
+        if run.call("INSERT INTO t", false).is_some() {
+            run.call("INSERT INTO t", true);
+        }
+    });
+    assert!(run.hits.len() > 10);
+    assert_eq!(required_gaps(&run), [""; 0]);
+}
+
+#[test]
+fn write_of_a_starting_node_does_not_become_required_over_many_runs() {
+    let run = Run::play(&sweep("requests"), &[], 30, |run, tick| {
+        run.call("GET /a", false);
+        if tick % 40 == 39 {
+            run.with_sender_down(|run| run.call("POST /recover", false));
+        }
+    });
+    let row = run.traps.counts().remove(1);
+    let mut all = row.clone();
+    for _ in 0..10 {
+        all.add(&row);
+    }
+    assert_eq!(all.gaps().map(|gap| gap.is_required).collect_vec(), [false; 4]);
+}
+
+#[test]
 fn faults_that_a_crash_may_have_hidden_are_repeated() {
     let run = Run::play(&sweep("lose-request"), &[], 12, |run, tick| {
         run.call("POST /a", false);

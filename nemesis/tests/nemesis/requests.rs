@@ -46,7 +46,8 @@ impl Run {
     ) -> Run {
         let limit = Time::seconds(seconds);
         let nemesis = Nemesis::playing(faults.schedule().cloned().unwrap_or_default(), roles(), 1, limit);
-        let traps = RequestTraps::new(faults, roles(), earlier, 1, limit);
+        let mut traps = RequestTraps::new(faults, roles(), earlier, 1, limit);
+        traps.on_clients_started();
         let mut run = Run { nemesis, traps, now: Time(0), active: Vec::new(), hits: Vec::new() };
         for tick in 0..10 * seconds {
             while let Turn::Heal(healed) = run.nemesis.next_turn(run.now, &Seen::default(), &mut |_| true) {
@@ -59,6 +60,12 @@ impl Run {
             run.now = run.now.after(Duration::from_millis(100));
         }
         run
+    }
+
+    /// Calls `work` while the sender of `LINK` is restarting.
+    pub(super) fn with_sender_down<T>(&mut self, work: impl FnOnce(&mut Run) -> T) {
+        self.traps.arm(self.now, &self.nemesis, [LINK.from].into());
+        work(self);
     }
 
     /// Simulates a request and its response. Returns the fault that was injected into them, if any.
@@ -180,6 +187,12 @@ fn repeated_step_skips_empty_polls() {
         assert_eq!(run.call("BRPOP jobs", is_empty).is_none(), is_empty, "tick {tick}");
     });
     assert_eq!(run.nemesis.missed_request_steps().count() + run.nemesis.waiting_aims().count(), 0);
+}
+
+#[test]
+fn step_does_not_wait_for_the_content_of_an_http_write() {
+    let faults = step("fault = 'lose-response'\non = { response = 'POST *' }").into();
+    Run::play(&faults, &[], 1, |run, tick| assert_eq!(run.call("POST /a", true).is_some(), tick == 0));
 }
 
 #[test]
