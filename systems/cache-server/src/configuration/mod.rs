@@ -35,6 +35,9 @@ use crate::acl::{DEFAULT_USER, Password, Users};
 use crate::args::PASSWORD;
 use crate::commands::RuntimeSettings;
 
+/// The environment variable that turns protected mode off by default, if its value is `no`.
+const PROTECTED_MODE_DEFAULT: &str = "CACHE_PROTECTED_MODE";
+
 /// The result of combining the command line and the files.
 #[derive(Debug, Default)]
 pub(crate) struct Configuration {
@@ -118,6 +121,10 @@ pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Con
     }
     configuration.resolve_password(command, default_user, &mut directives)?;
     configuration.check_port(command, &directives)?;
+    // Set only the default, so that a flag or a directive still decides.
+    if std::env::var_os(PROTECTED_MODE_DEFAULT).is_some_and(|value| value == "no") {
+        configuration.settings.is_protected = false;
+    }
 
     if !files.is_empty() && !directives.contains_key("save") {
         let warning = "Redis would save snapshots, but this server never writes data to disk";

@@ -98,11 +98,13 @@ impl Place for Private {
     fn spawn(&self, node: NodeId, launch: Launch) -> Result<Process, LaunchError> {
         let (supervisor, directory) = &self.hosts[&node];
         let name = launch.name.as_deref().unwrap_or(launch.program.as_os_str());
+        // Only the run can reach this network, so our cache needn't keep other hosts out.
+        let defaults = [("CACHE_PROTECTED_MODE".into(), Some("no".into()))];
         supervisor.spawn(Launch {
             arguments: [on_host(node, directory, &launch.program, name), launch.arguments].concat(),
-            environment: launch
-                .environment
+            environment: defaults
                 .into_iter()
+                .chain(launch.environment)
                 .map(|(name, value)| (variable_on_host(name), value))
                 .collect(),
             program: "/proc/self/exe".into(),
