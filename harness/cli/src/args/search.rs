@@ -130,8 +130,9 @@ pub(crate) struct SearchArgs {
     pub(crate) run: RunArgs,
 
     /// How long to keep starting new runs, such as 90s or 2h; calibrating and reducing take additional time
-    #[arg(long = "for", value_name = "TIME", default_value = "10m", value_parser = in_seconds)]
-    pub(crate) budget: f64,
+    /// [default: 10m, and up to 20m more while writes between roles are untested]
+    #[arg(long = "for", value_name = "TIME", value_parser = in_seconds)]
+    pub(crate) budget: Option<f64>,
 
     /// Maximum number of concurrent runs, including while reducing; fewer start if the machine is busy
     /// [default: 4 per core, or 1 per core in virtual time; always 1 on an external cluster]

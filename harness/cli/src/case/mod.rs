@@ -68,6 +68,10 @@ pub(crate) struct Case {
     /// `case.json`, because `schedule.toml` records the faults that were chosen.
     #[serde(default)]
     pub(crate) earlier_requests: report::RequestTable,
+    /// True if the caller combines the faults at requests of several runs, so that this run needn't test
+    /// every write. Not saved in `case.json`, because a replay stands alone.
+    #[serde(default)]
+    pub(crate) shares_requests: bool,
     /// The checksum of the original run, if it ran in virtual time and is therefore deterministic.
     pub(crate) checksum: Option<String>,
     /// The environment variables and executables of the original run, if it ran in virtual time.

@@ -48,6 +48,7 @@ pub(super) fn resolve(
         left_out,
         retries: case.retries.clone(),
         earlier_requests: case.earlier_requests.clone(),
+        shares_requests: case.shares_requests,
     };
     Ok((faults.with_style(style), options))
 }

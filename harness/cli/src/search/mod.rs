@@ -6,7 +6,8 @@
 //! 1. One run [measures](calibration) how fast the system starts, fails over and recovers.
 //! 2. A [`Mix`] generates a case from each seed, and [adjusts the timing](Mix::set_pace) of its faults to
 //!    those measurements.
-//! 3. Each case runs in its own [process], as soon as the machine [has spare capacity](admission).
+//! 3. Each case runs in its own [process], as soon as the machine [has spare capacity](admission). If the
+//!    runs have left a gap that rules out a *valid* verdict, a few more run in [overtime].
 //! 4. Each new finding is [reduced](reduce) and gets a [bug report](bug_report). The search then runs
 //!    [variations] of the case to measure how often it fails. Findings that the user listed with
 //!    [`--known`](known) skip this step.
@@ -28,6 +29,7 @@ mod novelty;
 mod ops;
 mod output;
 mod overload;
+mod overtime;
 mod passes;
 pub(crate) mod process;
 mod progress;
@@ -71,6 +73,9 @@ const MIN_VALID_RUNS: u64 = 5;
 /// The default number of concurrent runs per core. A run spends most of its time waiting, so several can
 /// share a core.
 const RUNS_PER_CORE: usize = 4;
+/// The time budget when `--for` is not given.
+const DEFAULT_BUDGET: Duration = Duration::from_mins(10);
+
 /// Runs `harness search`.
 pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Exit, CliError> {
     // Validate the flags first, so that a mistake is reported before any run starts.
@@ -81,7 +86,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let output = &destination.output;
     output.reports.check()?;
     writable_directory("--out", &destination.out)?;
-    let budget = seconds("--for", args.budget, MAX_TIME_LIMIT)?;
+    let budget = args.budget.map_or(Ok(DEFAULT_BUDGET), |budget| seconds("--for", budget, MAX_TIME_LIMIT))?;
     let reduce_for = seconds("--reduce-for", args.reduce_for, MAX_TIME_LIMIT)?;
     let mut case = Case::from_args(&args.run)?;
     let launcher = Launcher::new(case.take_password(password));
@@ -116,10 +121,13 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
 
     // Run the search, and then reduce its findings. Calibration doesn't count toward `--for`.
     series.restart_clock();
-    let search = Search::new(args, &mix, &launcher, &known, &series, budget);
+    let mut search = Search::new(args, &mix, &launcher, &known, &series, budget);
     let mut novelty = Novelty::default();
     let mut reductions = Reductions::new();
     let mut ended = search.fill(&mut series, &mut novelty);
+    if ended.is_ok() && args.budget.is_none() && !series.is_part() {
+        ended = search.close_gaps(&mut series, &mut novelty, rule_for(&mix));
+    }
     if ended.is_ok() && !args.no_shrink {
         ended = search.reduce_findings(&mut series, reduce_for, &mut reductions);
     }
@@ -187,8 +195,13 @@ fn default_threads(plan: &Plan) -> usize {
 }
 
 fn rule_for(mix: &Mix) -> Rule {
-    let mut rule =
-        Rule { min_valid_runs: MIN_VALID_RUNS, requires_failover: mix.expects_failover(), ..Rule::default() };
+    let mut rule = Rule {
+        min_valid_runs: MIN_VALID_RUNS,
+        requires_failover: mix.expects_failover(),
+        requires_requests: mix.requires_requests(),
+        requires_kills: !mix.required_kills().is_empty(),
+        ..Rule::default()
+    };
     if !mix.listed_faults().is_empty() {
         // Every fault listed in `--nemesis` must take effect at least once. By default, this is only checked
         // after 100 runs. Most searches of real processes end sooner, so lower the threshold to one run.
@@ -211,7 +224,9 @@ fn command(case: &Case, args: &SearchArgs, seeds_flag: &str) -> String {
     if args.no_shrink {
         words.push("--no-shrink".to_owned());
     }
-    words.extend(["--for".to_owned(), format!("{}s", args.budget)]);
+    if let Some(budget) = args.budget {
+        words.extend(["--for".to_owned(), format!("{budget}s")]);
+    }
     let variables = case.compose_variables.shell_prefix();
     format!("{variables}{} search {} {seeds_flag}", program(), words.iter().map(|word| quote(word)).join(" "))
 }

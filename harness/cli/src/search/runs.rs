@@ -12,7 +12,7 @@ use itertools::Itertools as _;
 use report::exit::CliError;
 use report::series::{Engine, Series};
 use report::signals::is_interrupted;
-use report::{Board, Example, Finding, Kind, RunDirectory, RunOutcome, RunVerdict, Severity};
+use report::{Board, Example, Finding, Kind, Rule, RunDirectory, RunOutcome, RunVerdict, Severity};
 
 use super::admission::{Admission, Ticket};
 use super::ignore::IgnoreList;
@@ -20,6 +20,7 @@ use super::known::KnownFindings;
 use super::mix::{Mix, SweepProgress};
 use super::novelty::{Novelty, line_kinds};
 use super::output::Reductions;
+use super::overtime::{ExtraRun, Overtime};
 use super::process::{Ended, Launcher};
 use super::progress::Announcer;
 use super::reduce::{self, Original};
@@ -47,6 +48,8 @@ pub(super) struct Search<'a> {
     admission: Admission,
     announcer: Announcer,
     deadline: Instant,
+    /// The only seed that may run after the deadline, and the purpose of its run.
+    extra_run: Option<(u64, ExtraRun)>,
     fails_fast: bool,
     ignored: IgnoreList,
     known: &'a KnownFindings,
@@ -77,6 +80,7 @@ impl<'a> Search<'a> {
             admission: Admission::new(series.unfinished().start, !mix.has_containers()),
             announcer: Announcer::default(),
             deadline: Instant::now() + series.time_left().unwrap_or(budget),
+            extra_run: None,
             fails_fast: args.run.flags.fail_fast && !series.is_part(),
             ignored: IgnoreList::new(&args.ignore),
             known,
@@ -117,7 +121,7 @@ impl<'a> Search<'a> {
             Ok(if has_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
 
-        if novelty.runs > 0 {
+        if novelty.runs > 0 && self.extra_run.is_none() {
             for warning in self.ignored.warnings() {
                 Board::new().line(&warning);
             }
@@ -128,6 +132,30 @@ impl<'a> Search<'a> {
             Some(first) if novelty.runs == 0 && !has_earlier_results => Err(first.to_cli_error()),
             _ => Ok(()),
         }
+    }
+
+    /// Adds runs after the deadline, for as long as they close the gaps that `rule` doesn't accept.
+    pub(super) fn close_gaps(
+        &mut self,
+        series: &mut Series,
+        novelty: &mut Novelty,
+        rule: Rule,
+    ) -> Result<(), CliError> {
+        let began = Instant::now();
+        let mut overtime = Overtime::default();
+        while !self.must_stop()
+            && let Some(run) = overtime.next(series.totals(), rule, began.elapsed())
+            && let Some(seed) = series.next_seed()
+        {
+            Board::new().line(&format!("continuing with {run}"));
+            self.admission = Admission::new(seed, !self.mix.has_containers());
+            self.announcer = Announcer::default();
+            series.set_time_left(run.length());
+            self.extra_run = Some((seed, run));
+            self.fill(series, novelty)?;
+            series.set_time_left(Duration::ZERO);
+        }
+        Ok(())
     }
 
     /// Runs the case for a seed. Retries if the system doesn't support a sampled choice, or if the run timed
@@ -144,7 +172,18 @@ impl<'a> Search<'a> {
             if self.mix.is_sweep(&case) {
                 case.earlier_requests.clone_from(&self.sweeps().table);
             }
-            self.launcher.run_unfiltered(Job::new(case, directory.to_owned(), self.keep), &must_stop)
+            let job = Job::new(case, directory.to_owned(), self.keep);
+            let mut response = self.launcher.run_unfiltered(job, &must_stop)?;
+            if let Ended::Outcome(outcome) = &mut response.ended {
+                self.mix.request_all_faults(outcome.coverage.requests_mut());
+                let is_inconclusive = outcome.finding.as_ref().is_some_and(|finding| {
+                    finding.severity() == Severity::Inconclusive && !self.ignored.matches(finding)
+                });
+                if is_inconclusive {
+                    outcome.coverage.requests_mut().forget_faults();
+                }
+            }
+            Ok::<_, CliError>(response)
         };
         let mut case = self.choose_case(seed)?;
         let mut response = run(&case)?;
@@ -218,13 +257,21 @@ impl<'a> Search<'a> {
     /// Returns the case for a seed. Avoids unsupported workloads and node counts, and sweeps that no longer
     /// make progress.
     fn choose_case(&self, seed: u64) -> Result<Case, CliError> {
-        let case =
-            if self.skips_sweep(seed) { self.mix.case_without_sweep(seed)? } else { self.mix.case(seed)? };
+        let mut case = if let Some((_, run)) = &self.extra_run {
+            self.mix.extra_case(seed, run)?
+        } else if self.skips_sweep(seed) {
+            self.mix.case_without_sweep(seed)?
+        } else {
+            self.mix.case(seed)?
+        };
+        if self.mix.is_sweep(&case) && !self.sweeps().table.required_gaps().is_empty() {
+            self.mix.use_all_request_faults(&mut case);
+        }
         Ok(self.unsupported.avoid(case))
     }
 
     fn skips_sweep(&self, seed: u64) -> bool {
-        self.mix.skips_sweep(seed, &self.sweeps())
+        self.extra_run.is_none() && self.mix.skips_sweep(seed, &self.sweeps())
     }
 
     fn sweeps(&self) -> MutexGuard<'_, SweepProgress> {
@@ -360,7 +407,10 @@ impl Engine for Search<'_> {
 
     fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, CliError> {
         // Wait until the machine has capacity for another run. The search may end in the meantime.
-        let is_too_late = || self.must_stop() || Instant::now() >= self.deadline;
+        let is_too_late = || match &self.extra_run {
+            Some((extra, _)) => self.must_stop() || seed != *extra,
+            None => self.must_stop() || Instant::now() >= self.deadline,
+        };
         let Some(ticket) = self.admission.admit(seed, &is_too_late) else {
             return Ok((Ended::NotStarted, BTreeSet::new()));
         };

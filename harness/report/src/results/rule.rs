@@ -10,6 +10,7 @@
 //! - None of the requested faults ever took effect.
 //! - The series has at least [`Rule::enough_runs`] runs, and one requested kind of fault never took effect.
 //! - The system is expected to fail over, but the leader never changed even though faults hit it.
+//! - A write between two roles hasn't had every requested fault, or a role was never killed.
 //! - Some seeds have not run.
 //!
 //! The user can list previously saved findings with `--known`. A run that hits only those findings doesn't
@@ -46,6 +47,10 @@ pub struct Rule {
     pub min_valid_runs: u64,
     /// True if a series in which faults hit the leader must include at least one leader change.
     pub requires_failover: bool,
+    /// True if each write between roles must get each requested fault in some run.
+    pub requires_requests: bool,
+    /// True if each role that allows `kill` must be killed in some run.
+    pub requires_kills: bool,
 }
 
 impl Default for Rule {
@@ -56,6 +61,8 @@ impl Default for Rule {
             requires_every_run: false,
             min_valid_runs: 0,
             requires_failover: false,
+            requires_requests: false,
+            requires_kills: false,
         }
     }
 }
@@ -85,6 +92,10 @@ pub enum Doubt {
     },
     /// Faults hit the leader, but no other node ever took over.
     NoFailover,
+    /// Some writes between roles haven't had every requested fault. The string describes them.
+    UntestedWrites(String),
+    /// These roles were never killed.
+    UnkilledRoles(Vec<String>),
     /// Some seeds have not run, or their results can't be used. The string explains why.
     Incomplete(String),
 }
@@ -203,6 +214,14 @@ impl Rule {
             doubts.push(Doubt::NoFailover);
         }
 
+        if is_whole && self.requires_requests {
+            doubts.extend(totals.coverage.requests().describe_gaps().map(Doubt::UntestedWrites));
+        }
+        let unkilled = totals.coverage.unkilled_roles();
+        if is_whole && self.requires_kills && !unkilled.is_empty() {
+            doubts.push(Doubt::UnkilledRoles(unkilled));
+        }
+
         // A few inconclusive runs are normal, but a majority means that the series tested very little.
         let runs = totals.inconclusive_runs();
         if runs > totals.runs / 2 {
@@ -244,7 +263,8 @@ impl fmt::Display for Doubt {
                 let runs = if *fault_free > 0 { "runs with faults" } else { "runs" };
                 write!(f, "too few valid {runs}: {valid} of the required {needed}")
             }
-            Doubt::Incomplete(sentence) => f.write_str(sentence),
+            Doubt::UnkilledRoles(roles) => write!(f, "no run killed {}", roles.join(" or ")),
+            Doubt::UntestedWrites(sentence) | Doubt::Incomplete(sentence) => f.write_str(sentence),
         }
     }
 }

@@ -55,6 +55,10 @@ pub(super) fn synopsis(doubts: &[Doubt], gaps: &[Gap], totals: &Totals) -> Optio
         (None, Doubt::TooFewRuns { .. }) => {
             ("too few runs for a verdict", "raise --for, or give more --seeds")
         }
+        (None, Doubt::UntestedWrites(_)) => {
+            ("some writes were not tested", "raise --for; the report's table of requests lists all gaps")
+        }
+        (None, Doubt::UnkilledRoles(_)) => ("a role was never killed", "raise --for, or give more --seeds"),
         (None, Doubt::NoFailover) => (
             "no failover happened",
             "check the nodes' logs; if the system needs longer to elect a leader, raise --failover-timeout",

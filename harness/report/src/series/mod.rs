@@ -153,6 +153,19 @@ impl Series {
         self.record.time_left()
     }
 
+    /// Returns the first seed that hasn't finished, even if no time is left for it.
+    pub fn next_seed(&self) -> Option<u64> {
+        self.record.seeds().nth(usize::try_from(self.totals().runs).ok()?)
+    }
+
+    /// Changes the budget so that this much time is left. Parts can't do that, because they must all have the
+    /// same budget.
+    pub fn set_time_left(&mut self, time: Duration) {
+        assert!(!self.is_part(), "a part has a fixed budget");
+        let spent = Duration::from_millis(self.record.millis);
+        self.record.definition = self.record.definition.clone().within(spent + time);
+    }
+
     /// Excludes the time since the last save from the budget. Call this after preparing the first run.
     pub fn restart_clock(&mut self) {
         self.saved = Instant::now();

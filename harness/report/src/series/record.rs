@@ -38,6 +38,10 @@ pub struct Definition {
     min_valid_runs: u64,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     requires_failover: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    requires_requests: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    requires_kills: bool,
     /// After this many milliseconds, a part is finished even if seeds are left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) budget_millis: Option<u64>,
@@ -48,7 +52,13 @@ impl Definition {
     /// is a checksum of the input files that affect the run.
     pub fn new(command: String, files: u32, seeds: Range<u64>, rule: Rule) -> Definition {
         let Rule {
-            enough_runs, requires_faults, requires_every_run, min_valid_runs, requires_failover, ..
+            enough_runs,
+            requires_faults,
+            requires_every_run,
+            min_valid_runs,
+            requires_failover,
+            requires_requests,
+            requires_kills,
         } = rule;
         Definition {
             command,
@@ -60,6 +70,8 @@ impl Definition {
             requires_every_run,
             min_valid_runs,
             requires_failover,
+            requires_requests,
+            requires_kills,
             budget_millis: None,
         }
     }
@@ -97,6 +109,8 @@ impl Definition {
             requires_every_run: self.requires_every_run,
             min_valid_runs: self.min_valid_runs,
             requires_failover: self.requires_failover,
+            requires_requests: self.requires_requests,
+            requires_kills: self.requires_kills,
         }
     }
 }

@@ -24,6 +24,8 @@ pub(crate) enum Reason {
     FaultUntested,
     /// A schedule step never fired because no request matched its trigger, although other steps did fire.
     StepNeverFired,
+    /// A write between two roles hasn't had every requested fault.
+    WritesUntested,
     /// A kind of fault that the user named had no effect, although other faults did.
     KindUntested,
     /// The call or output line that a schedule step waits for never came.
@@ -98,6 +100,7 @@ impl Reason {
                 (Inconclusive, "a requested fault was not tested")
             }
             Reason::StepNeverFired | Reason::StepUntested => (Inconclusive, "a step never fired"),
+            Reason::WritesUntested => (Inconclusive, "requests were not tested"),
             Reason::TriggerMissing => (Inconclusive, "the trigger of a step never occurred"),
             Reason::TooFewOps => (Inconclusive, "the run proves too little"),
             Reason::LossAllowed => (Inconclusive, "the faults erased all copies of the data"),
@@ -133,6 +136,9 @@ impl Reason {
             }
             Reason::StepNeverFired => {
                 "compare the step with `requests` in results.json, or raise --time-limit"
+            }
+            Reason::WritesUntested => {
+                "raise --time-limit, or omit it so that the run continues while it makes progress"
             }
             Reason::KindUntested => {
                 "raise --time-limit, or remove the fault from --nemesis if it can't affect this system"

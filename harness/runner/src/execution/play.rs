@@ -5,6 +5,7 @@
 //! therefore runs on its own thread, and returns the cluster when it is done.
 
 mod custom;
+mod extension;
 mod heals;
 mod injection;
 mod maintenance;
@@ -23,6 +24,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+pub(super) use self::extension::Extension;
 use self::injection::ActiveFault;
 pub(super) use self::retries::Retries;
 use crate::cluster::Cluster;
@@ -112,6 +114,7 @@ pub(crate) struct Played {
     pub(crate) maintenance: maintenance::Maintenance,
     pub(crate) requests: requests::RequestFaults,
     pub(crate) retries: Retries,
+    extension: Option<Extension>,
     /// The step that injected each fault, except for faults at requests.
     pub(crate) injections: Vec<Injection>,
     /// The kinds of disk fault that hit nodes whose data isn't on the faulty disk.
@@ -137,10 +140,11 @@ impl Played {
         failovers: Failovers,
         elections: ElectionWatch,
         retries: Retries,
+        extension: Option<Extension>,
         other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
         ends_at_crash: bool,
     ) -> Played {
-        Played { failovers, elections, retries, other_leaders, ends_at_crash, ..Played::default() }
+        Played { failovers, elections, retries, extension, other_leaders, ends_at_crash, ..Played::default() }
     }
 
     /// Handles the [late effects](aftermath) of disk faults, and returns the nodes that it has restarted.
@@ -260,6 +264,7 @@ impl Player {
         while !stop.is_cancelled() {
             if played.requests.is_enabled {
                 self.follow_requests(played, runtime)?;
+                self.extend_for_gaps(played);
             }
             self.watch(&mut moments)?;
             self.finish_heals(played)?;

@@ -105,6 +105,9 @@ pub struct InjectionOptions {
     /// The request faults that earlier runs have injected. `--nemesis requests` prefers faults that are not
     /// in this table.
     pub earlier_requests: report::RequestTable,
+    /// True if the caller combines the faults at requests of several runs. This run may then leave writes
+    /// untested.
+    pub shares_requests: bool,
 }
 
 /// The rules that decide the verdict.

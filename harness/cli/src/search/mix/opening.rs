@@ -18,6 +18,7 @@ impl Mix {
     pub(super) fn opening(&self) -> Vec<Vec<Goal>> {
         vec![
             self.fault_goals(),
+            self.kill_goals(&self.required_kills()),
             self.link_goals(),
             self.workload_goals(),
             self.long_fault_goals(),
@@ -52,6 +53,20 @@ impl Mix {
             }
         }
         goals.into_iter().sorted_by_key(|(rank, _)| *rank).map(|(_, goal)| goal).collect()
+    }
+
+    /// Returns the entries of `--nemesis` that kill each role, if a *valid* verdict requires that.
+    pub(in crate::search) fn required_kills(&self) -> Vec<&FaultEntry> {
+        if self.named_faults.is_some() || self.plan.layout.roles().as_slice().len() < 2 {
+            return Vec::new();
+        }
+        self.aimed_faults.iter().filter(|entry| entry.kind() == Some(Kind::Kill)).collect()
+    }
+
+    /// Returns goals that inject these kills in as few runs as possible.
+    pub(super) fn kill_goals(&self, kills: &[&FaultEntry]) -> Vec<Goal> {
+        let chunks = kills.chunks(self.max_faults().min(MAX_KINDS));
+        chunks.map(|chunk| self.goal(Pattern::Mixed, chunk.iter().copied())).collect()
     }
 
     fn link_goals(&self) -> Vec<Goal> {

@@ -20,6 +20,7 @@ use super::{LOW_RATE, Mix, varied};
 use crate::args::{NodeCount, RunFlags};
 use crate::case::Case;
 use crate::plan::resolve;
+use crate::search::overtime::ExtraRun;
 
 /// The maximum number of attempts to sample a combination that the system accepts.
 const MAX_ATTEMPTS: usize = 100;
@@ -70,6 +71,24 @@ impl Mix {
     /// [skipped](Mix::skips_sweep).
     pub(in crate::search) fn case_without_sweep(&self, seed: u64) -> Result<Case, CliError> {
         self.generate(seed, None, &mut Planner::default())
+    }
+
+    /// Generates the case of a run that aims at the gaps of a search.
+    pub(in crate::search) fn extra_case(&self, seed: u64, run: &ExtraRun) -> Result<Case, CliError> {
+        match run {
+            ExtraRun::Sweep { length, .. } => {
+                let mut case = self.generate(seed, Some(0), &mut Planner::default())?;
+                case.generated.common.time_limit = Some(length.as_secs_f64());
+                Ok(case)
+            }
+            ExtraRun::Kills(roles) => {
+                // An entry without a role kills the default role.
+                let default = self.plan.layout.roles().default_role().name();
+                let mut kills = self.required_kills();
+                kills.retain(|entry| roles.iter().any(|role| role == entry.role().unwrap_or(default)));
+                self.generate(seed, None, &mut Planner::new(&[self.kill_goals(&kills)], 0))
+            }
+        }
     }
 
     /// If `case` is a short fault-free run, returns a copy with a longer time limit of up to
@@ -268,7 +287,10 @@ impl Mix {
         // and SQL connections are expensive, so at most double their number.
         let is_costly = self.plan.system.protocol().spec().starts_programs
             || self.plan.system.protocol().default_clients().is_some();
-        if !is_costly && !defaults.contains_key("concurrency") {
+        if self.plan.layout.repeats_commands() {
+            // Keep the user's number of clients, because a test suite may be unable to run concurrently with
+            // itself.
+        } else if !is_costly && !defaults.contains_key("concurrency") {
             flags.common.concurrency =
                 draft.choose("clients", &[("2n", 1), ("4n", 1), ("10n", with_faults)]).map(str::to_owned);
         } else if draft.decide("more clients", 1, 1) {

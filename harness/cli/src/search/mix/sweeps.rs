@@ -22,6 +22,9 @@ const OCCASIONAL_PERIOD: u64 = 16;
 /// The time limit of a sweep on a database. It is short, because database nodes exchange few distinct
 /// requests.
 const DATABASE_SECONDS: f64 = 30.0;
+/// The time limit of the first sweep on an application. It tests the most important writes first, and a short
+/// run reports their bugs sooner.
+const FIRST_SECONDS: f64 = 60.0;
 /// How many times the search tries to inject each kind of fault into each request. Further injections don't
 /// count as progress. Repeats are useful because they vary, for example in the length of a delay.
 const WANTED_TRIES: u64 = 3;
@@ -49,7 +52,7 @@ impl SweepProgress {
 
     /// True if sweeps have run, but none could inject a fault.
     pub(in crate::search) fn is_futile(&self) -> bool {
-        self.stale_sweeps > 0 && self.useful_tries() == 0
+        self.stale_sweeps > 0 && self.useful_tries() == 0 && self.table.required_gaps().is_empty()
     }
 
     fn useful_tries(&self) -> u64 {
@@ -99,7 +102,8 @@ impl Mix {
             roles.iter().any(|role| role.nodes().contains(&link.from) && !role.nodes().contains(&link.to))
         });
         // An application gets occasional sweeps even if the calibration run saw no calls between its roles,
-        // because that short run can miss rare calls.
+        // because that short run can miss rare calls. The first comes before there are enough runs for a
+        // verdict.
         let may_have_calls = self.is_application() && self.plan.system.spec().needs_private_network();
         if self.sweeps.is_empty() {
             0
@@ -107,7 +111,9 @@ impl Mix {
             runs
         } else if self.named_faults.is_some() || (has_calls && self.is_application()) {
             runs.div_ceil(FREQUENT_PERIOD)
-        } else if has_calls || may_have_calls {
+        } else if may_have_calls {
+            runs.saturating_sub(FREQUENT_PERIOD - 1).div_ceil(OCCASIONAL_PERIOD)
+        } else if has_calls {
             runs.saturating_sub(OCCASIONAL_PERIOD / 2).div_ceil(OCCASIONAL_PERIOD)
         } else {
             0
@@ -155,12 +161,35 @@ impl Mix {
         }
         if !self.is_application() {
             case.generated.common.time_limit = Some(DATABASE_SECONDS);
+        } else if index == 0 {
+            case.generated.common.time_limit = Some(FIRST_SECONDS);
         }
+        case.shares_requests = true;
         case.generated = case.generated.without(&case.chosen);
 
         // Clear the flags that require `--chain`, which a sweep doesn't use.
         case.chosen.long_fault = None;
         case.chosen.steer_elections = false;
+    }
+
+    /// Gives a sweep all requested faults, instead of half of them.
+    pub(in crate::search) fn use_all_request_faults(&self, case: &mut Case) {
+        case.generated.common.nemesis = Some(self.sweeps.clone().into());
+    }
+
+    /// Marks all faults that the search injects at requests as requested in a run's table, even if that run
+    /// had only some of them.
+    pub(in crate::search) fn request_all_faults(&self, table: &mut RequestTable) {
+        let roles = self.plan.layout.roles();
+        if let Ok(faults) = Faults::resolve(&self.sweeps.clone().into(), roles, &[]) {
+            table.request(|name| roles.get(name).map_or_default(|role| faults.at_requests_from(role)));
+        }
+    }
+
+    /// True if a *valid* verdict requires each fault at each write. The occasional sweeps on a database are a
+    /// bonus, unless the user has asked for them.
+    pub(in crate::search) fn requires_requests(&self) -> bool {
+        !self.sweeps.is_empty() && (self.is_application() || self.named_faults.is_some())
     }
 
     /// Returns one fault name for each entry of `sweeps`. The entry counts as tested only if that fault had

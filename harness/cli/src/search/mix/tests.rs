@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use nemesis::{Link, NodeId};
 
 use super::*;
+use crate::search::overtime::ExtraRun;
 
 /// The first cases of a search without flags. Tests share them, because they are slow to generate.
 static DEFAULT_CASES: LazyLock<Vec<Case>> = LazyLock::new(|| cases(""));
@@ -257,6 +258,34 @@ fn sweeps_differ_and_continue_after_a_violation() {
     assert_eq!(values(&cases, "--time-limit"), ["40"]);
     assert!(cases.iter().all(|case| !case.flags().fail_fast));
     assert_eq!(mix.listed_faults(), ["lose-request".to_owned()].into());
+}
+
+#[test]
+fn first_runs_and_extra_runs_kill_each_role() {
+    let (mix, _file) = with_calls(APPLICATION, "");
+    assert!(values(&first_cases(&mix, 3), "--nemesis").iter().any(|list| list.matches("kill").count() == 2));
+    for role in ["a", "b"] {
+        let case = mix.extra_case(7, &ExtraRun::Kills(vec![role.to_owned()])).unwrap();
+        let is_default = mix.plan.layout.roles().default_role().name() == role;
+        let expected = if is_default { "kill".to_owned() } else { format!("kill:{role}") };
+        assert_eq!(case.flags().common.nemesis().to_string(), expected);
+    }
+    assert!(with_calls(APPLICATION, "--nemesis kill").0.required_kills().is_empty());
+}
+
+#[test]
+fn total_includes_the_faults_that_a_sweep_left_out() {
+    let total = |flags| {
+        let row = serde_json::json!([{
+            "from": "a", "to": "b", "name": "POST /", "seen": 9, "faults": { "lose-response": 1 },
+            "occasions": { "request": 9, "response": 9, "empty_response": 0 },
+        }]);
+        let mut table: report::RequestTable = serde_json::from_value(row).unwrap();
+        with_calls(APPLICATION, flags).0.request_all_faults(&mut table);
+        table.tested().unwrap().1
+    };
+    assert_eq!(total(""), "of 4 faults at 1 distinct request");
+    assert_eq!(total("--nemesis lose-response,requests:b"), "of 1 fault at 1 distinct request");
 }
 
 #[test]

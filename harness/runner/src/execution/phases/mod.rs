@@ -448,6 +448,7 @@ impl Run {
         if self.plan.layout.follows_leader {
             drive.follow(observer.leader.clone());
         }
+        cluster.with_traps(nemesis::RequestTraps::on_clients_started);
         // Warm up client programs and commands, unless the run replays a script, whose ops have fixed times.
         let starts_programs = plan.system.protocol().spec().starts_programs || plan.layout.repeats_commands();
         let warms_up = starts_programs && self.plan.load.script.is_none();

@@ -7,7 +7,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use nemesis::{Effect, Fault, Nodes, RequestFault, RequestHit, RequestTraps, Sever, Time};
+use nemesis::{
+    Effect, Fault, NodeId, Nodes, RequestCounts, RequestFault, RequestHit, RequestTraps, Sever, Time,
+};
 use private_net::{Excerpt, Release};
 use report::{Coverage, InterceptedRequest, RequestTable};
 use serde_json::json;
@@ -20,6 +22,9 @@ use crate::execution::doubt::{Doubt, Reason};
 /// The minimum interval between saves of `schedule.toml`. Request faults are too frequent to save it after
 /// each one.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between checks for exits of supervised nodes. It is shorter than the supervisor's delay, so
+/// an exit is noticed before the next process starts.
+const EXIT_POLL: Duration = Duration::from_millis(100);
 
 /// The state of a run's request-triggered faults.
 #[derive(Default)]
@@ -35,12 +40,15 @@ pub(crate) struct RequestFaults {
     pub(crate) missed_steps: Vec<String>,
     overflows: Vec<(String, String)>,
     next_save: Time,
+    /// How often each supervised node had exited at the last check.
+    exits: BTreeMap<NodeId, usize>,
+    next_exit_check: Time,
 }
 
 impl RequestFaults {
     /// Returns an explanation if request faults were enabled but none was injected.
     pub(crate) fn doubt(&self) -> Option<String> {
-        let why = if self.table.is_empty() {
+        let why = if self.table.rows().iter().all(RequestCounts::is_placeholder) {
             "no role was seen sending a TCP request to another role after its startup"
         } else {
             "no matching request came in time; `requests` in results.json lists those that were seen"
@@ -104,7 +112,22 @@ impl Player {
         let down: Nodes = stopping.flat_map(Fault::nodes).collect();
         let now = self.recorder.schedule_time();
         self.cluster.with_traps(|traps| traps.arm(now, &self.nemesis, down));
+        self.follow_exits(&mut played.requests, now);
         Ok(())
+    }
+
+    /// Tells the switch about the supervised nodes that have exited, so that it spares their next startup.
+    fn follow_exits(&self, requests: &mut RequestFaults, now: Time) {
+        if now < requests.next_exit_check {
+            return;
+        }
+        requests.next_exit_check = now.after(EXIT_POLL);
+        for node in self.cluster.layout.supervised.iter().copied() {
+            let exits = self.cluster.supervised_exits(node);
+            if requests.exits.insert(node, exits).is_some_and(|earlier| exits > earlier) {
+                self.cluster.with_traps(|traps| traps.on_exit(node));
+            }
+        }
     }
 
     /// Stops intercepting requests until the next call of [`Player::follow_requests`].
