@@ -1,8 +1,8 @@
 //! Names AMQP 0-9-1 messages by method, exchange and routing key, such as `basic.publish shop orders`.
 //!
 //! A message is reported at its method frame, which precedes its content. A publisher confirm is the response
-//! to a publish. The handshake, heartbeats and declarations get no name, because clients repeat them after
-//! every reconnect.
+//! to a publish. The handshake, heartbeats, declarations and subscriptions get no name, because clients
+//! repeat them after every reconnect.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,20 +22,27 @@ const MAX_CHANNELS: usize = 2047;
 type MethodId = (u16, u16);
 
 const CHANNEL_OPEN: MethodId = (20, 10);
-const QUEUE_PURGE: MethodId = (50, 30);
-const QUEUE_PURGE_OK: MethodId = (50, 31);
 const BASIC_PUBLISH: MethodId = (60, 40);
 const BASIC_RETURN: MethodId = (60, 50);
 const BASIC_DELIVER: MethodId = (60, 60);
-const BASIC_GET: MethodId = (60, 70);
-const BASIC_GET_OK: MethodId = (60, 71);
 const BASIC_GET_EMPTY: MethodId = (60, 72);
 const BASIC_ACK: MethodId = (60, 80);
 const BASIC_REJECT: MethodId = (60, 90);
 const BASIC_NACK: MethodId = (60, 120);
 const CONFIRM_SELECT: MethodId = (85, 10);
-const TX_COMMIT: MethodId = (90, 20);
-const TX_COMMIT_OK: MethodId = (90, 21);
+
+/// The synchronous methods that get a name, with the number of their arguments to include in it. The response
+/// to each has the next method ID.
+const REQUESTS: [(MethodId, &str, usize); 8] = [
+    ((40, 20), "exchange.delete", 1),
+    ((50, 20), "queue.bind", 3),
+    ((50, 30), "queue.purge", 1),
+    ((50, 40), "queue.delete", 1),
+    ((50, 50), "queue.unbind", 3),
+    ((60, 30), "basic.cancel", 0),
+    ((60, 70), "basic.get", 1),
+    ((90, 20), "tx.commit", 0),
+];
 
 #[derive(Debug, Default)]
 pub(super) struct Amqp {
@@ -113,11 +120,13 @@ impl Amqp {
             BASIC_ACK => return Ok(Some(Event::message("basic.ack".to_owned()))),
             BASIC_NACK => return Ok(Some(Event::message("basic.nack".to_owned()))),
             BASIC_REJECT => return Ok(Some(Event::message("basic.reject".to_owned()))),
-            BASIC_GET => name_with("basic.get", names, 1)?,
-            QUEUE_PURGE => name_with("queue.purge", names, 1)?,
-            TX_COMMIT => "tx.commit".to_owned(),
-            _ => return Ok(None),
+            _ => match REQUESTS.iter().find(|(id, ..)| *id == method.id) {
+                Some(&(_, name, count)) => name_with(name, names, count)?,
+                None => return Ok(None),
+            },
         };
+        // A channel runs one synchronous method at a time, so an earlier one had asked for no response.
+        self.pending.retain(|pending| pending.channel != channel || pending.tag.is_some());
         enqueue(&mut self.pending, Pending { channel, tag: None, name: name.clone() })?;
         Ok(Some(Event::request(name, Access::Write)))
     }
@@ -142,7 +151,8 @@ impl Amqp {
                 let first = if flags & 1 == 1 { 0 } else { last };
                 Some(first)..=Some(last)
             }
-            BASIC_GET_OK | BASIC_GET_EMPTY | QUEUE_PURGE_OK | TX_COMMIT_OK => None..=None,
+            BASIC_GET_EMPTY => None..=None,
+            _ if REQUESTS.iter().any(|&((class, id), ..)| (class, id + 1) == method.id) => None..=None,
             _ => return Ok(()),
         };
         self.pending.retain(|pending| {

@@ -51,6 +51,7 @@ pub(crate) struct Event {
 pub(crate) enum EventKind {
     Request(Access),
     /// An empty response has no content, such as nil or zero rows. The request may still have had an effect.
+    /// A write's error is empty too, so that a fault there doesn't count as a fault at its success.
     Response {
         is_empty: bool,
     },

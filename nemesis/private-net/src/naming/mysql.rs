@@ -202,6 +202,11 @@ impl Mysql {
         let (&kind, mut body) = payload.split_first().ok_or(ParseError)?;
         require(kind != LOCAL_INFILE)?;
 
+        if kind == ERROR {
+            events.extend(command.request.map(Request::into_error));
+            return Ok(None);
+        }
+
         let mut changed_nothing = false;
         let mut status = None;
         if kind == OK {
@@ -218,7 +223,7 @@ impl Mysql {
         if let Some(status) = status {
             self.on_status(status);
         }
-        if matches!(kind, OK | EOF | ERROR) || !counts_rows {
+        if matches!(kind, OK | EOF) || !counts_rows {
             return Ok(None);
         }
 

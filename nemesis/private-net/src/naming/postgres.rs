@@ -87,7 +87,7 @@ impl Parser for Postgres {
                 // `ReadyForQuery`.
                 b'E' => {
                     if let Some(request) = self.pending.front_mut().and_then(Option::take) {
-                        events.push(self.session.respond(request, true));
+                        events.push(request.into_error());
                     }
                 }
                 // A `ReadyForQuery` message, which ends the response to the oldest pending request.

@@ -104,8 +104,10 @@ impl Redis {
     fn on_response(&mut self, element: &Element, events: &mut Vec<Event>) -> Result<(), ParseError> {
         let Some((name, access)) = self.pending.pop_front().ok_or(ParseError)? else { return Ok(()) };
         // A write that finds nothing to do often returns 0, as in `SETNX` or `ZREM`.
-        let is_zero = element.kind == b':' && element.text == "0" && access != Access::Read;
-        events.push(Event::response(name, element.is_root && (element.is_empty || is_zero)));
+        let is_zero = element.kind == b':' && element.text == "0";
+        let is_error = matches!(element.kind, b'-' | b'!');
+        let is_empty = element.is_empty || (access != Access::Read && (is_zero || is_error));
+        events.push(Event::response(name, element.is_root && is_empty));
         Ok(())
     }
 

@@ -205,6 +205,10 @@ impl Request {
         self
     }
 
+    pub(super) fn into_error(self) -> Event {
+        Event::response(self.name, self.access != Access::Read)
+    }
+
     pub(super) fn event(&self) -> Event {
         Event::request(self.name.clone(), self.access)
     }

@@ -62,11 +62,14 @@ impl Request {
         let target = target.split('#').next().unwrap_or_default();
         let (url, query) = target.split_once('?').unwrap_or((target, ""));
         let path = values::remove_from_key(operation::path_of(url).unwrap_or("/"));
+        // Only `GET` can carry a GraphQL query in its URL.
+        let operation = operation::from_form(query, false)
+            .filter(|operation| method == "GET" || operation.access != Access::Read);
         Ok(Request {
             method: method.to_owned(),
             endpoint: values::limit_length(format!("{method} {path}")),
             endpoints: endpoints.clone(),
-            operation: operation::from_form(query, false),
+            operation,
             body: None,
             is_reported: false,
         })
@@ -141,8 +144,6 @@ impl Request {
 #[derive(Debug, Default)]
 pub(super) struct Response {
     pub(super) status: u16,
-    /// True if the body is no longer than `{}` or `[]`.
-    is_short: bool,
     event_stream: Option<EventStream>,
 }
 
@@ -159,7 +160,6 @@ impl Response {
     pub(super) fn on_header(&mut self, name: &str, value: &str) {
         match name {
             ":status" => self.status = value.parse().unwrap_or_default(),
-            "content-length" => self.is_short = matches!(value, "0" | "1" | "2"),
             "content-type" if value.starts_with("text/event-stream") => {
                 self.event_stream = Some(EventStream::default());
             }
@@ -176,9 +176,8 @@ impl Response {
         if let Some(stream) = &mut self.event_stream {
             stream.request_name = request.name();
         }
-        // An idle poll that uses `POST` often gets `{}`. A read's short body may be a number that matters.
-        let is_empty =
-            matches!(self.status, 204 | 304) || (self.is_short && request.access() != Access::Read);
+        let is_failed_write = self.status >= 400 && request.access() != Access::Read;
+        let is_empty = matches!(self.status, 204 | 304) || is_failed_write;
         Event::response(request.name(), is_empty)
     }
 

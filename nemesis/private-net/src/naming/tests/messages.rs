@@ -51,6 +51,16 @@ fn amqp_deliveries_are_pushes() {
 }
 
 #[test]
+fn amqp_method_without_a_response_does_not_take_the_next_response() {
+    check(&[
+        amqp_opening(),
+        client(method(1, 50, 40, b"\0\0\x03old\x04"), &["queue.delete old"]),
+        client(method(1, 50, 20, b"\0\0\x04jobs\x04shop\0\0"), &["queue.bind jobs shop"]),
+        server(method(1, 50, 21, b""), &["queue.bind jobs shop"]),
+    ]);
+}
+
+#[test]
 fn redis_published_messages_are_pushes() {
     check(&[
         client(redis(&["SUBSCRIBE news", "PING", "UNSUBSCRIBE", "SMEMBERS done"]), &["SMEMBERS done"]),

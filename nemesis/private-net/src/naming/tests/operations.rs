@@ -57,6 +57,7 @@ fn query_string_names_the_operation() {
         client("GET /?Action=Publish&Version=1 HTTP/1.1\r\n\r\n", &["GET / (Publish)"]).with(Write),
         client("GET /?query=query+Cart%7Bcart%7D HTTP/1.1\r\n\r\n", &["GET / (Cart)"]).with(Read),
         client("GET /?query=%7Bapp%3D%22a%22%7D HTTP/1.1\r\n\r\n", &["GET /"]).with(Read),
+        client("DELETE /?query={stale} HTTP/1.1\r\n\r\n", &["DELETE /"]).with(Write),
     ]);
 }
 
@@ -95,7 +96,7 @@ fn chunked_request_is_reported_once_its_json_is_complete() {
         client(format!("{CHUNKED}c\r\n{{\"params\":{{}}\r\n"), &[]),
         client("10\r\n,\"method\":\"pay\"}\r\n", &["POST / (pay)"]),
         client("0\r\n\r\n", &[]),
-        empty_response("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}", &["POST / (pay)"]),
+        empty_response("HTTP/1.1 503 Busy\r\nContent-Length: 2\r\n\r\n{}", &["POST / (pay)"]),
     ]);
 }
 

@@ -102,7 +102,7 @@ fn postgres_commit_is_named_after_the_last_write() {
         client(postgres(&["Qcommit\0"]), &[COMMIT]),
         server(postgres(&["CCOMMIT\0", "ZI"]), &[COMMIT]),
         client(postgres(&["CSs\0", "B\0s\0", "E\0", "S"]), &[UNNAMED]),
-        server(postgres(&["Eno such statement\0"]), &[UNNAMED]),
+        empty_response(postgres(&["Eno such statement\0"]), &[UNNAMED]),
         server(postgres(&["ZI"]), &[]),
     ]);
 }
@@ -159,6 +159,8 @@ fn mysql_follows_prepared_statements_and_pipelines() {
         server(mysql_ok(1), &[INSERT]),
         client(mysql(0, &[b"\x17\x07\0\0\0secret"]), &[INSERT]),
         server(mysql_ok(1), &[INSERT]),
+        client(mysql(0, &[b"\x17\x07\0\0\0"]), &[INSERT]),
+        empty_response(mysql(1, &[b"\xffduplicate"]), &[INSERT]),
         client(mysql(0, &[b"\x19\x07\0\0\0"]), &[]),
         client(mysql(0, &[b"\x03\x01\x01\0\x01\xfe\0\x02id\x06secretSELECT a FROM t"]), &[SELECT]),
         empty_response(mysql(1, &[b"\x01", b"\x03def", b"\xfe\0\0\x02\0\0\0"]), &[SELECT]),
@@ -201,6 +203,8 @@ fn redis_names_commands_transactions_and_script_actions() {
         client(redis(&["EVALSHA 0a1b 1 jobs ack 18"]), &["EVALSHA jobs ack"]),
         server("*1\r\n$3\r\njob\r\n", &["EVALSHA jobs fetch"]),
         empty_response(":0\r\n", &["EVALSHA jobs ack"]),
+        client(redis(&["INCR count"]), &["INCR count"]),
+        empty_response("-READONLY\r\n", &["INCR count"]),
     ]);
 }
 
