@@ -11,8 +11,9 @@
 //!
 //! Some faults are allowed to stop all service: faults that together remove a quorum or a
 //! [dependency](CallGraph), faults no longer than an election, membership changes, and user-defined commands.
-//! For these, it is enough that one write was acknowledged before the fault and another after it. That is also
-//! enough if [ops are commands](COMMAND_OPS), because a test suite may need every node, or outlast the fault.
+//! For these, it is enough that one write was acknowledged before the fault and another after it. That is
+//! also enough if clients only ran [commands](COMMAND_OPS) during the fault, because a test suite may need
+//! every node, or outlast the fault.
 //!
 //! The times of faults are read from the nemesis lines that our runs write. For other histories only the
 //! first two conditions apply.
@@ -154,16 +155,18 @@ struct Timing {
     completed: u64,
     is_acknowledged: bool,
     has_written: bool,
+    is_command: bool,
 }
 
 impl Timing {
-    fn from_attempt<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Timing {
+    fn from_attempt<O: Operation>(attempt: &Attempt<O, O::Ret>, commands: &[String]) -> Timing {
         let mut timing = Timing {
             node: attempt.node,
             invoked: attempt.invoked.index,
             completed: u64::MAX,
             is_acknowledged: false,
             has_written: false,
+            is_command: !commands.is_empty() && commands.contains(&attempt.op.invocation().f),
         };
         let Some(end) = attempt.completed else { return timing };
         timing.completed = end.index;
@@ -217,9 +220,10 @@ fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
     if windows.is_empty() {
         return None;
     }
+    let commands = command_ops(&history.nemesis).unwrap_or_default();
     let mut ops = Vec::with_capacity(history.attempts.len());
     for attempt in &history.attempts {
-        ops.push(Timing::from_attempt(attempt));
+        ops.push(Timing::from_attempt(attempt, &commands));
     }
     idle_in_windows(&ops, &history.nemesis, windows)
 }
@@ -251,8 +255,12 @@ fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Windo
             windows.iter().filter(at_same_time).map(|other| predictable(&other.cause)).collect();
         window.ended - window.began > ELECTION_TIME && faults.is_some_and(|faults| graph.can_serve(&faults))
     };
-    let has_commands = nemesis.iter().any(|line| line.f == COMMAND_OPS);
-    if !has_commands && let Some(Window { cause: fault, .. }) = windows.iter().find(could_serve) {
+    // Commands may occupy all clients, so check that some other op had a chance.
+    let has_commands = ops.iter().any(|op| op.is_command);
+    let had_to_serve = |window: &&Window| {
+        !has_commands || ops.iter().any(|op| !op.is_command && (window.from..window.to).contains(&op.invoked))
+    };
+    if let Some(Window { cause: fault, .. }) = windows.iter().filter(had_to_serve).find(could_serve) {
         return Some(format!(
             "no op was acknowledged while a fault lasted, though `{fault}` left a majority of the nodes"
         ));
@@ -293,6 +301,11 @@ pub const INTERRUPTED: &str = "run-interrupted";
 fn roles(nemesis: &[NemesisOp]) -> Option<Vec<Nodes>> {
     let line = nemesis.iter().find(|line| line.f == ROLES)?;
     line.value.as_object()?.values().map(|nodes| serde_json::from_value(nodes.clone()).ok()).collect()
+}
+
+fn command_ops(nemesis: &[NemesisOp]) -> Option<Vec<String>> {
+    let line = nemesis.iter().find(|line| line.f == COMMAND_OPS)?;
+    serde_json::from_value(line.value.clone()).ok()
 }
 
 fn calls(nemesis: &[NemesisOp]) -> Option<Vec<Link>> {
@@ -588,8 +601,28 @@ mod tests {
     }
 
     #[test]
-    fn commands_need_not_succeed_during_a_fault() {
-        assert_eq!(reason_for_kill(&[(COMMAND_OPS, json!(["suite"]))], false), None);
+    fn only_commands_need_not_succeed_during_a_fault() {
+        // A write succeeds before and after a kill of n3, and a read fails during it.
+        let reason = |command: &str| {
+            let mut writer = Writer::new(std::io::sink());
+            let mut pairing = Pairing::<Op, Ret>::default();
+            let kill = json!({ "nodes": ["n3"] });
+            let steps = [
+                (COMMAND_OPS, json!([command]), Op::Write(1), Outcome::Ok(Ret::Written)),
+                ("kill", kill.clone(), Op::Read, Outcome::Fail("down".to_owned())),
+                ("heal-kill", kill, Op::Write(2), Outcome::Ok(Ret::Written)),
+            ];
+            for ((f, value, op, outcome), step) in steps.into_iter().zip(0..) {
+                let time = step * 2 * ELECTION_TIME;
+                let node = if op == Op::Read { "n2" } else { "n1" }.parse().ok();
+                pairing.push(Line::Nemesis(writer.nemesis(time, f, value, None).unwrap()));
+                pairing.push(Line::Client(writer.invoke(time, Process(step), node, None, op).unwrap()));
+                pairing.push(Line::Client(writer.complete(time, Process(step), outcome).unwrap()));
+            }
+            idle_under_faults(&pairing.finish())
+        };
+        assert_eq!(reason("read"), None);
+        assert!(reason("write").unwrap().contains("left a majority"));
     }
 
     #[test]
