@@ -109,7 +109,7 @@ fn module_files(base: &Path, module: &str) -> Vec<PathBuf> {
     files
 }
 
-/// Returns the tests at `path`, which may be a directory, and the configuration that pytest may load for them.
+/// Returns the tests at `path`, which may be a directory, and the files that pytest loads for them.
 fn pytest_files(path: &Path, home: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     let mut pending = Vec::from_iter(path.starts_with(home).then(|| path.to_owned()));

@@ -350,7 +350,7 @@ fn untried_ops(ops: &Ops, tally: &Tally) -> Vec<String> {
     chosen_by_clients.map(|(name, _)| name.clone()).filter(is_untried).collect()
 }
 
-/// Returns the commands that have never succeeded, and have failed only a few times since the tally `earlier`.
+/// Returns the commands that have never succeeded, and have failed only a few times since `earlier`.
 fn untried_commands<'a>(
     commands: impl Iterator<Item = &'a String>,
     earlier: &Tally,

@@ -97,7 +97,7 @@ impl Launcher {
         self
     }
 
-    /// Builds the command of an op for one invocation. The op's `arguments` become placeholders and variables.
+    /// Builds the command of an op for one invocation. Its `arguments` become placeholders and variables.
     pub(super) fn launch_op(mut self, command: &OpCommand, arguments: &Value) -> Launch {
         for (name, value) in arguments.as_object().into_iter().flatten() {
             self.values.set(name, text_of(value));
