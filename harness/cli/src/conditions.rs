@@ -170,12 +170,15 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
     !has_effect || run.details.nodes_without_data.iter().any(is_relevant)
 }
 
-/// True if the finding's run had at most one kind of fault, and all of its targets involve the same role.
+/// True if the finding's run had at most one kind of fault, which hit at most one distinct request, and all
+/// of its targets involve the same role.
 pub(crate) fn has_single_trigger(saved: &SavedFinding) -> bool {
     let has_one_kind = saved.faults.iter().chain(saved.targets.keys()).all_equal();
     let targets = saved.targets.values().flatten().collect_vec();
     let is_in_all = |role: &str| targets.iter().all(|target| target.split("->").any(|end| end == role));
-    has_one_kind && targets.first().is_none_or(|first| first.split("->").any(is_in_all))
+    has_one_kind
+        && saved.requests.rows().len() <= 1
+        && targets.first().is_none_or(|first| first.split("->").any(is_in_all))
 }
 
 /// True if the finding is wrong or lost data, as opposed to a crash or an outage.
@@ -340,5 +343,9 @@ pub(crate) mod tests {
         let is_single = |cut| has_single_trigger(&finding_of("lost job", &partitioned(cut, "", true)));
         assert!(is_single("n1->n2 n2->n1 n1->n3"));
         assert!(!is_single("n1->n2 n3->n4"));
+
+        let is_single = |hits| has_single_trigger(&finding_of("", &requests::tests::run_with("kill", hits)));
+        assert!(is_single(&[("COMMIT", 3), ("SET a", 0)]));
+        assert!(!is_single(&[("COMMIT", 3), ("SET a", 1)]));
     }
 }

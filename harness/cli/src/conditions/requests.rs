@@ -2,7 +2,7 @@
 //! to a `COMMIT`. Such a fault can be represented as a schedule step, a recorded fault, or a row of a
 //! `RequestTable`.
 
-use nemesis::{Kind, RequestCounts, RequestFault, Roles, Step};
+use nemesis::{Activity, Kind, Moment, RequestCounts, RequestFault, Roles, Step};
 use report::recheck::SavedFinding;
 use report::{InjectedFault, RequestTable};
 use runner::RealRun;
@@ -54,6 +54,22 @@ pub(crate) fn waits_for(step: &Step, row: &RequestCounts, roles: &Roles) -> bool
         && targets_sender(step, row, roles)
 }
 
+/// True if the request in `row` got the step's kind of fault.
+pub(crate) fn was_hit(step: &Step, row: &RequestCounts) -> bool {
+    row.faults.get(step.aim.name()).is_some_and(|times| *times > 0)
+}
+
+/// Returns a copy of the step that waits for the request in `row`.
+pub(crate) fn moved(step: &Step, row: &RequestCounts) -> Step {
+    let mut step = step.clone();
+    if let Some(moment) = &mut step.moment {
+        // Don't escape `*`, because the row may cover a group of requests such as `GET /users/*`.
+        moment.pattern.clone_from(&row.name);
+        moment.peer = Some(row.to.clone());
+    }
+    step
+}
+
 /// True if `step` matches the recorded request fault, both in its kind and in the request that it waits for.
 pub(crate) fn injects(step: &Step, fault: &InjectedFault, roles: &Roles) -> bool {
     fault.name() == step.aim.name() && request_of(fault).is_some_and(|row| waits_for(step, &row, roles))
@@ -78,33 +94,80 @@ pub(super) fn can_hit(kind: &str, target: &str, row: &RequestCounts) -> bool {
         .any(|fault| can_imitate(kind, target, fault.name(), &row.from, &row.to))
 }
 
-/// True if a fault of this `kind` at this request may trigger the saved bug.
-///
-/// The request's name is ignored, because one bug has many triggers. For example, a missing outbox loses a
-/// job after a fault at the commit, at the publish, or at any request in between.
-pub(crate) fn may_trigger(saved: &SavedFinding, kind: &str, request: &RequestCounts) -> bool {
-    let has_same_sender = saved.requests.rows().iter().any(|row| row.from == request.from);
-    let has_similar_fault = saved
-        .targets
-        .iter()
-        .any(|(timed, targets)| targets.iter().any(|target| can_hit(timed, target, request)));
-    has_same_sender || has_similar_fault || needs(saved, kind, &request.from)
+/// True if a request of `run` is the one that a finding has saved. Either run may have merged it into a group
+/// such as `GET /users/*`.
+fn is_same_request(saved: &RequestCounts, request: &RequestCounts, run: &RealRun) -> bool {
+    let is_on_link = |row: &RequestCounts| row.from == saved.from && row.to == saved.to;
+    let names = run.details.requests.rows().iter().filter(|row| is_on_link(row)).map(|row| row.name.as_str());
+    let is_member = |name: &str, group: &str| {
+        let moment = Moment {
+            activity: Activity::Request,
+            pattern: group.to_owned(),
+            nth: 1,
+            node: None,
+            peer: None,
+            is_empty: false,
+            max_wait: None,
+        };
+        // Outside a path or key, a star may be literal, as in `SELECT * FROM jobs`. It then only stands for
+        // the names that have no row of their own.
+        let is_wildcard =
+            group.contains("/*") || group.contains(":*") || names.clone().all(|row| row != name);
+        name == group || (is_wildcard && moment.matches(name))
+    };
+    let mut groups = names.clone().chain([saved.name.as_str()]).filter(|name| name.contains('*'));
+    is_on_link(request)
+        && (request.name == saved.name
+            || groups.any(|group| is_member(&saved.name, group) && is_member(&request.name, group)))
+}
+
+/// True if the finding has a fault of this `kind` at a request that the role `target` sends.
+fn is_at_request(saved: &SavedFinding, kind: &str, target: &str) -> bool {
+    saved.requests.rows().iter().any(|row| row.from == target && row.faults.contains_key(kind))
+}
+
+/// True if a fault of this `kind` at this request of `run` is a trigger of the saved bug. That is any fault
+/// at one of the finding's own requests, and any fault that one of its timed faults can imitate.
+pub(crate) fn is_trigger(saved: &SavedFinding, kind: &str, request: &RequestCounts, run: &RealRun) -> bool {
+    let has_similar_fault = saved.targets.iter().any(|(timed, targets)| {
+        targets.iter().any(|target| {
+            !is_at_request(saved, timed, target)
+                && can_imitate(timed, target, kind, &request.from, &request.to)
+        })
+    });
+    saved.requests.rows().iter().any(|row| is_same_request(row, request, run))
+        || has_similar_fault
+        || (saved.requests.is_empty() && needs(saved, kind, &request.from))
+}
+
+/// True if the fault kills the sender of one of the finding's requests. A kill at any request can trigger the
+/// saved bug by chance, because it also interrupts the sender's concurrent work.
+pub(crate) fn kills_sender(saved: &SavedFinding, kind: &str, request: &RequestCounts) -> bool {
+    kind == RequestFault::Kill.name() && saved.requests.rows().iter().any(|row| row.from == request.from)
 }
 
 /// Returns a copy of `saved` that no longer requires the faults for which `run` had an equivalent. A request
-/// fault is equivalent to a similar timed fault, and to a fault at another request from the same sender.
-pub(crate) fn without_substituted_faults(saved: &SavedFinding, run: &RealRun) -> SavedFinding {
+/// fault is equivalent to a similar timed fault, and to another kind of fault at the same request.
+///
+/// Returns `None` if no fault of `run` can have affected the finding's requests.
+pub(crate) fn without_substituted_faults(saved: &SavedFinding, run: &RealRun) -> Option<SavedFinding> {
     let hit = faulted(run);
-    let was_hit = |row: &RequestCounts| {
-        hit.rows().iter().any(|other| other.from == row.from)
+    let was_affected = |row: &RequestCounts| {
+        hit.rows().iter().any(|other| is_same_request(row, other, run))
             || run.faults.iter().any(|fault| {
                 target_names(&fault.targets, run).iter().any(|target| can_hit(fault.name(), target, row))
             })
     };
+    let own = saved.requests.rows();
+    if !own.is_empty() && !own.iter().any(was_affected) {
+        return None;
+    }
+
     let has_substitute = |kind: &str, target: &str| {
-        let mut own = saved.requests.rows().iter();
-        own.any(|row| row.from == target && row.faults.contains_key(kind) && was_hit(row))
-            || hit.rows().iter().any(|row| can_hit(kind, target, row))
+        own.iter().any(|row| row.from == target && row.faults.contains_key(kind) && was_affected(row))
+            || hit.rows().iter().any(|row| {
+                row.faults.keys().any(|fault| can_imitate(kind, target, fault, &row.from, &row.to))
+            })
     };
     let mut rest = saved.clone();
     for (kind, targets) in &saved.targets {
@@ -113,7 +176,7 @@ pub(crate) fn without_substituted_faults(saved: &SavedFinding, run: &RealRun) ->
             rest.faults.retain(|other| other != kind);
         }
     }
-    rest
+    Some(rest)
 }
 
 #[cfg(test)]
@@ -141,8 +204,10 @@ pub(crate) mod tests {
     pub(crate) fn run_with(kind: &str, requests: &[(&str, usize)]) -> RealRun {
         let mut record = run(&["api", "db"], &[]);
         for (name, times) in requests {
-            let row =
-                json!({ "from": "api", "to": "db", "name": name, "seen": 9, "faults": { kind: times } });
+            let row = json!({
+                "from": "api", "to": "db", "name": name, "seen": 9, "faults": { kind: times },
+                "occasions": { "request": 9, "response": 9, "empty_response": 0 },
+            });
             let mut fault = injected(kind, 1);
             fault.request = Some(serde_json::from_value(row.clone()).unwrap());
             record.faults.extend(vec![fault; *times]);
@@ -154,15 +219,48 @@ pub(crate) mod tests {
     #[test]
     fn similar_faults_substitute_for_each_other() {
         let substitutes = |failed: &RealRun, other: &RealRun| {
-            without_substituted_faults(&finding_of("", failed), other).targets.is_empty()
+            without_substituted_faults(&finding_of("", failed), other)
+                .is_some_and(|rest| rest.targets.is_empty())
         };
         let named = run_with("lose-response", &[("COMMIT", 1)]);
-        assert!(substitutes(&named, &run_with("lose-request", &[("BEGIN", 1)])));
+        assert!(substitutes(&named, &run_with("lose-request", &[("COMMIT", 1)])));
+        assert!(substitutes(&named, &run_with("kill", &[("SET a", 1)])));
+        assert!(!substitutes(&named, &run_with("lose-response", &[("SET a", 1)])));
         assert!(!substitutes(&named, &run_with("lose-response", &[("COMMIT", 0)])));
         for (fault, is_similar) in [(("kill", 1), true), (("pause", 2), true), (("kill", 2), false)] {
             let timed = run(&["api", "db"], &[fault]);
             assert_eq!(substitutes(&named, &timed), is_similar, "{fault:?}");
-            assert_eq!(substitutes(&timed, &named), is_similar, "{fault:?}");
+        }
+        for (fault, kind, is_similar) in [
+            (("kill", 1), "kill", true),
+            (("kill", 1), "lose-request", false),
+            (("pause", 2), "lose-response", true),
+            (("pause", 2), "kill", false),
+            (("kill", 2), "lose-response", false),
+        ] {
+            let named = run_with(kind, &[("COMMIT", 1)]);
+            assert_eq!(substitutes(&run(&["api", "db"], &[fault]), &named), is_similar, "{fault:?} {kind}");
+        }
+    }
+
+    #[test]
+    fn request_is_recognized_by_its_name_or_group() {
+        // Each case has the saved name, and the names in a later run. Only the first of these gets a fault.
+        for (saved, names, is_same) in [
+            ("PUT /users/*", &["PUT /users/bob"][..], true),
+            ("PUT /users/alice", &["PUT /users/*"], true),
+            ("PUT /users/alice", &["PUT /users/bob", "PUT /users/*"], true),
+            ("PUT /users/alice", &["PUT /users/bob"], false),
+            ("POST /", &["POST / (append)"], false),
+            ("(unnamed)", &["COMMIT"], false),
+            ("SELECT * FROM jobs", &["SELECT * FROM jobs"], true),
+            ("SELECT * FROM jobs", &["SELECT claim(id) FROM jobs"], false),
+        ] {
+            let hits = names.iter().map(|name| (*name, usize::from(*name == names[0]))).collect::<Vec<_>>();
+            let run = run_with("lose-response", &hits);
+            let finding = finding_of("", &run_with("lose-response", &[(saved, 1)]));
+            let request = request_of(&run.faults[0]).unwrap();
+            assert_eq!(is_trigger(&finding, "lose-response", &request, &run), is_same, "{saved} {names:?}");
         }
     }
 }

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use nemesis::{End, RequestFault, Roles, Schedule, Start, Step, Time, Trigger, Wait};
-use runner::ScriptedOp;
+use itertools::Itertools as _;
+use nemesis::{End, FaultEntry, RequestFault, Roles, Schedule, Start, Step, Time, Trigger, Wait};
+use runner::{RealRun, ScriptedOp};
 
+use super::recorded::duration;
 use crate::case::Case;
-use crate::conditions::requests::MAX_REDUCED_STEPS;
+use crate::conditions::requests::{MAX_REDUCED_STEPS, waits_for};
 use crate::long_faults::span;
 
 /// The longest gap between faults in a reduced schedule. The reducer shortens longer gaps.
@@ -16,6 +18,14 @@ pub(super) const SCHEDULE: &str = "schedule.toml";
 /// A case with at most this many request faults runs long enough to inject each of them at least twice. A
 /// case with more faults may only have time to inject each once.
 pub(super) const SMALL_GROUP: usize = 8;
+/// The number of kills at different requests to try in one run. Each restart takes a few seconds.
+pub(super) const KILLS_PER_RUN: usize = 4;
+/// The number of consecutive reruns that must fail for a case to count as a reliable reproduction.
+pub(super) const CONFIRMATIONS: usize = 3;
+/// The number of times that the rarest targeted request should occur in a run. The run is extended for this,
+/// up to `MAX_WAIT`.
+const OCCURRENCES: u32 = 5;
+const MAX_WAIT: Duration = Duration::from_secs(45);
 /// The minimum time limit of a case with repeating steps. Its last `COOL_DOWN` has no faults.
 const MIN_TIME_LIMIT: Duration = Duration::from_secs(13);
 const COOL_DOWN: Duration = Duration::from_secs(3);
@@ -92,6 +102,35 @@ impl Candidate {
         };
         let time_limit = (MAX_GAP + period * rounds + COOL_DOWN).max(min_time).max(MIN_TIME_LIMIT);
         Candidate { base: self.base.clone(), steps, roles: self.roles.clone(), time_limit }
+    }
+
+    /// Returns a case that repeats these steps. Its time limit is extended so that the rarest targeted
+    /// request can occur several times, based on that request's frequency in `run`.
+    pub(super) fn repeating_long_enough(&self, steps: &[Step], run: &RealRun) -> Candidate {
+        let rows = run.details.requests.rows().iter().filter(|row| !row.is_placeholder());
+        let awaited = rows.filter(|row| steps.iter().any(|step| waits_for(step, row, &self.roles)));
+        let seen = awaited.filter_map(|row| u32::try_from(row.seen).ok()).min();
+        let interval = seen.and_then(|seen| duration(run).checked_div(seen)).unwrap_or_default();
+        // Allow less time for a group of steps than for a single step. Nearly every group targets some rare
+        // request, and waiting for it in every run would use up the reducer's budget.
+        let limit = if steps.len() == 1 { MAX_WAIT } else { MAX_WAIT / 2 };
+        let wait = Duration::from_secs((interval * OCCURRENCES).min(limit).as_secs());
+        self.repeating(steps.to_vec(), wait)
+    }
+
+    /// Returns a case that injects each fault at every request of the role that it is paired with. The case
+    /// doesn't have to reach all of these requests to pass.
+    pub(super) fn sweep<'a>(
+        &self,
+        faults: impl IntoIterator<Item = (RequestFault, &'a str)>,
+        time_limit: Duration,
+    ) -> Case {
+        let entries =
+            faults.into_iter().unique().map(|(fault, from)| FaultEntry::new(fault.sweep_name(), Some(from)));
+        let mut case = self.repeating(Vec::new(), time_limit).to_case();
+        case.generated.common.nemesis = Some(entries.collect_vec().into());
+        case.shares_requests = true;
+        case
     }
 
     pub(super) fn set_ops(&mut self, ops: &[ScriptedOp]) {

@@ -4,6 +4,8 @@
 //! its run had [further faults](super::further_faults), it is known only if those faults alone don't cause it
 //! too. If only a sampled setting differs, it matches if it recurs with the saved value.
 
+mod reruns;
+
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
@@ -12,18 +14,15 @@ use report::recheck::SavedFinding;
 use report::words::{program, quote};
 use report::{Finding, Kind, Naming, RunDirectory, RunOutcome, RunRecord, RunVerdict, SavedEngine, Severity};
 
-use super::further_faults::{without_damage, without_known_faults};
+use self::reruns::{REPEATS, Repetition};
+use super::further_faults::{further_faults, without_damage};
 use super::process::Ended;
 use super::recorded::record_of;
 use super::reduce::first_candidate;
-use super::variations::{FAULT_NOT_TESTED, TRIGGER_MISSING, allow_missed_steps};
-use crate::case::{self, Case, Identity};
+use crate::case::{Case, Identity};
 use crate::conditions::{self, requests};
 use crate::saved_findings::{self, Located};
 
-/// The number of times to repeat a run without the known faults. Once is not enough in real time, where a
-/// second bug may not appear in every run.
-const REPEATS: usize = 2;
 /// The number of times to repeat a run with the sampled settings of a known finding, until that finding
 /// appears.
 const REPEATS_WITH_SETTINGS: u64 = 4;
@@ -38,12 +37,12 @@ struct KnownFinding {
     identity: Identity,
 }
 
-/// The result of repeating a run without the faults that trigger the known findings.
-enum Repetition {
-    Passed,
-    Failed(Box<(Case, RunOutcome)>),
-    Undecided,
-    Interrupted,
+impl KnownFinding {
+    /// True if this finding can't explain a rerun for the findings with this `name`. The rerun spares the
+    /// finding's requests, but would still match if it kills their sender.
+    fn is_ruled_out(&self, name: &str) -> bool {
+        self.saved.name == name && !self.saved.requests.is_empty()
+    }
 }
 
 impl KnownFindings {
@@ -121,8 +120,9 @@ impl KnownFindings {
             matches.retain(|known| is_same_system(&known.identity, &identity));
             match record_of(outcome)? {
                 Some(run) => matches.retain(|known| {
-                    let rest = requests::without_substituted_faults(&known.saved, &run);
-                    is_explained(&rest) && conditions::missing_fault(&rest, &run).is_none()
+                    requests::without_substituted_faults(&known.saved, &run).is_some_and(|rest| {
+                        is_explained(&rest) && conditions::missing_fault(&rest, &run).is_none()
+                    })
                 }),
                 None => matches.retain(|known| is_explained(&known.saved) && known.saved.targets.is_empty()),
             }
@@ -214,7 +214,7 @@ impl KnownFindings {
             let saved =
                 matches.iter().map(|known| &known.saved).filter(|saved| saved.name == name).collect_vec();
             let Some(record) = record_of(outcome)? else { break };
-            let Some(rest) = without_known_faults(case, &record, &saved)? else { continue };
+            let Some(further) = further_faults(case, &record, &saved)? else { continue };
             let has_recurred = |run: &RunOutcome| {
                 run.findings().any(|finding| {
                     saved
@@ -222,12 +222,13 @@ impl KnownFindings {
                         .any(|saved| saved.names(finding) || saved.names(&without_precondition(finding)))
                 })
             };
-            match self.repeat(rest, run)? {
+            match self.rerun(&further, &record, &name, run)? {
                 Repetition::Passed => {}
                 Repetition::Failed(failed) if !has_new_bug(outcome, &matches) => {
                     let tested = outcome.coverage.clone();
                     (*case, *outcome) = *failed;
                     matches = self.matches_with_any_settings(case, outcome, run)?;
+                    matches.retain(|known| !known.is_ruled_out(&name));
                     // Keep the original run's coverage, because its faults were tested too.
                     outcome.coverage.merge(&tested);
                     break;
@@ -285,42 +286,6 @@ impl KnownFindings {
         }
         findings.retain(|finding| is_matched(&without_precondition(finding), &matches));
         Ok(findings)
-    }
-
-    fn repeat(
-        &self,
-        mut case: Case,
-        run: &dyn Fn(&Case) -> Result<Ended, CliError>,
-    ) -> Result<Repetition, CliError> {
-        let mut result = Repetition::Undecided;
-        let repeats = if case.flags().virtual_time { 1 } else { REPEATS };
-        for _ in 0..repeats {
-            let mut outcome = match run(&case)? {
-                Ended::Outcome(outcome) => *outcome,
-                Ended::Failure(_) => continue,
-                Ended::Interrupted | Ended::NotStarted => return Ok(Repetition::Interrupted),
-            };
-            let matches = self.matches(&case, &outcome)?;
-            if has_new_bug(&outcome, &matches) {
-                case.file = outcome.directory.as_ref().map(|directory| directory.join(case::FILE));
-                return Ok(Repetition::Failed(Box::new((case, outcome))));
-            }
-            self.move_out(&matches, 0, &mut outcome);
-            // Accept steps that never fired. They may wait for requests from error handlers that only the
-            // removed faults trigger.
-            allow_missed_steps(&mut outcome);
-            // The rerun passes if its only problem is that injected faults had no effect, since those can't
-            // have caused the finding. After any other problem, it may have missed a second bug.
-            let has_skipped_fault = record_of(&outcome)?.is_some_and(|run| !run.details.skipped.is_empty());
-            let is_harmless = |doubt: &Finding| {
-                doubt.signature == TRIGGER_MISSING
-                    || (doubt.signature == FAULT_NOT_TESTED && !has_skipped_fault)
-            };
-            if outcome.findings().all(is_harmless) {
-                result = Repetition::Passed;
-            }
-        }
-        Ok(result)
     }
 
     /// Records the matches as known, and removes their findings from the outcome.

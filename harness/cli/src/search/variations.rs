@@ -12,12 +12,12 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use nemesis::{Schedule, Step};
+use nemesis::Schedule;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use report::exit::CliError;
-use report::recheck::{Control, SavedFinding, Variations};
-use report::{Board, Finding, Kind, RunOutcome};
+use report::recheck::{Control, GapRun, SavedFinding, Variations};
+use report::{Board, Finding, Kind, RequestTable, RunOutcome, Severity};
 use runner::{Observed, Password, Plan, RealRun};
 
 use self::requests::Survey;
@@ -129,6 +129,9 @@ impl RunVariations {
         case.note_on_system.iter().for_each(|note| Board::new().line(&format!("note: {note}")));
         case.retarget(&saved)?;
         case.generated.fail_on_crash = true;
+        // If the saved case has `--nemesis requests`, don't make it cover all requests alone. The survey
+        // judges the coverage of all runs together.
+        case.shares_requests = true;
         let launcher = Launcher::new(case.take_password(password.cloned()));
 
         // Base the variations on the recorded schedule, because `--nemesis` would choose different targets
@@ -213,15 +216,13 @@ impl RunVariations {
         self.survey().awaits_rare_request(&self.finding.requests)
     }
 
-    /// Returns a copy of `case` that repeatedly injects the request faults in `steps`, instead of its own
-    /// faults. Each `round` gets a different seed.
-    fn with_steps(&self, case: &Case, steps: Vec<Step>, round: u64) -> Case {
+    /// Returns a copy of `case` without its faults. Each `round` gets a different seed.
+    fn without_faults(&self, case: &Case, round: u64) -> Candidate {
         let seed = case.flags().seed.unwrap_or_default().wrapping_add(round);
         let mut base = Case { ops: None, checksum: None, file: None, ..case.with_seed(seed) };
         base.clear_faults();
         let roles = self.plan.layout.roles().clone();
-        let empty = Candidate { base, steps: Vec::new(), roles, time_limit: self.time_limit };
-        empty.repeating(steps, self.time_limit).to_case()
+        Candidate { base, steps: Vec::new(), roles, time_limit: self.time_limit }
     }
 
     /// Returns a message if a request fault of the case was never injected, because its request didn't occur.
@@ -302,6 +303,11 @@ fn passing_record(outcome: &RunOutcome) -> Result<Option<RealRun>, CliError> {
     }
 }
 
+/// True if a run that didn't pass gives no reason to suspect a bug either.
+fn tested_nothing(outcome: &RunOutcome) -> bool {
+    outcome.findings().all(|doubt| doubt.severity() == Severity::Inconclusive && !doubt.is_timeout)
+}
+
 /// Makes a passing run inconclusive unless it had the finding's [conditions]: the same kinds of fault on the
 /// same roles.
 fn check_conditions(finding: &SavedFinding, outcome: &mut RunOutcome) -> Result<(), CliError> {
@@ -360,23 +366,32 @@ impl Variations for RunVariations {
         if self.extends_survey
             && let Some(run) = passing_record(&outcome)?
         {
+            self.survey().record_exits(&outcome.coverage.setbacks.restarts);
             self.survey().record_variation(&run.details.requests);
             for round in 1..u64::MAX {
                 // Try the untested requests first, because concurrent runs need a replacement for a request
                 // that is gone. Then give a rare request more chances to occur.
                 let next_run = self.survey().next_run();
                 let (other_case, pairs) = match next_run {
-                    Some((steps, pairs)) => (self.with_steps(&case, steps, round), Some(pairs)),
+                    Some((steps, pairs)) => {
+                        let candidate = self.without_faults(&case, round).repeating(steps, self.time_limit);
+                        (candidate.to_case(), Some(pairs))
+                    }
                     None if self.awaits_rare_request() => {
                         (self.variation((number + 1) * EXTRA_NUMBERS + round), None)
                     }
                     None => break,
                 };
                 let Some(other) = self.launch(&other_case, number, out, must_stop)? else { return Ok(None) };
-                let Some(run) = passing_record(&other)? else { return Ok(Some(other)) };
-                match pairs {
-                    Some(pairs) => self.survey().record(pairs, &run.details.requests),
-                    None => self.survey().record_variation(&run.details.requests),
+                self.survey().record_exits(&other.coverage.setbacks.restarts);
+                match (passing_record(&other)?, pairs) {
+                    (Some(run), Some(pairs)) => self.survey().record(pairs, &run.details.requests),
+                    (Some(run), None) => self.survey().record_variation(&run.details.requests),
+                    // Count a miss if the faults left the system no time to work, so that sweeps take over.
+                    (None, Some(pairs)) if tested_nothing(&other) => {
+                        self.survey().record(pairs, &RequestTable::default());
+                    }
+                    (None, _) => return Ok(Some(other)),
                 }
             }
         }
@@ -386,6 +401,25 @@ impl Variations for RunVariations {
             outcome.set_findings(why.map(|why| Finding::new(Kind::Inconclusive, FAULT_NOT_TESTED, why)));
         }
         Ok(Some(outcome))
+    }
+
+    fn gaps(&self) -> Option<String> {
+        self.survey().describe_gaps()
+    }
+
+    fn close_gaps(&self, out: &Path, must_stop: &(dyn Fn() -> bool + Sync)) -> Result<GapRun, CliError> {
+        let Some(gaps) = self.gaps() else { return Ok(GapRun::Unnecessary) };
+        let Some(sweep) = self.survey().next_sweep() else { return Ok(GapRun::Futile) };
+        Board::new().line(&format!("adding a run of {} s, because {gaps}", sweep.time_limit.as_secs()));
+
+        let faults = sweep.faults.iter().map(|(fault, from)| (*fault, from.as_str()));
+        let mut case = self.without_faults(&self.case, sweep.number).sweep(faults, sweep.time_limit);
+        case.earlier_requests = sweep.earlier;
+        let Some(outcome) = self.launch(&case, sweep.number, out, must_stop)? else {
+            return Ok(GapRun::Stopped);
+        };
+        self.survey().record_sweep(&passing_record(&outcome)?.map_or_default(|run| run.details.requests));
+        Ok(GapRun::Finished(Box::new(outcome)))
     }
 
     fn notes(&self) -> Vec<String> {

@@ -16,12 +16,14 @@
 //!
 //! Raising a timeout hides a bug from a short fault without fixing it. A fix must therefore also pass one run
 //! with [much longer faults](Variations::with_long_faults). Moving the data out of the reach of disk faults
-//! isn't a fix either, so a [`Control`] run that loses all data must still fail.
+//! isn't a fix either, so a [`Control`] run that loses all data must still fail. Nor is moving the bug to
+//! another request, so no [gap](Variations::gaps) may be left.
 //!
 //! Like any statistical test, a recheck can be wrong. A change that only makes the bug much rarer may be
 //! reported as a fix.
 
 mod control;
+mod gaps;
 mod measure;
 mod rate;
 mod report;
@@ -40,6 +42,7 @@ use std::time::{Duration, Instant};
 use engine::run_seeds;
 
 pub use self::control::{Control, ControlResult};
+pub use self::gaps::GapRun;
 pub use self::rate::FailureRate;
 pub use self::report::Recheck;
 use self::report::{Ending, SkippedLongRun};
@@ -86,6 +89,17 @@ pub trait Variations: Sync {
     /// True if the faults hit an external cluster, where only the user may decide to lengthen them.
     fn is_external(&self) -> bool {
         false
+    }
+
+    /// Describes the requests that the finding's faults must still hit before the bug counts as fixed.
+    /// Returns `None` if there are none.
+    fn gaps(&self) -> Option<String> {
+        None
+    }
+
+    /// Makes one run that is aimed at the [gaps](Variations::gaps), unless it is unnecessary or futile.
+    fn close_gaps(&self, _out: &Path, _must_stop: &(dyn Fn() -> bool + Sync)) -> Result<GapRun, CliError> {
+        Ok(GapRun::Unnecessary)
     }
 
     /// Returns the controls that must fail before the bug counts as fixed.
@@ -229,8 +243,14 @@ impl SavedFinding {
             recheck.ending = recheck.count(run).expect("a failure ends a recheck");
         }
 
+        let must_stop = || is_interrupted() || started.elapsed() >= budget;
         if recheck.verdict() == RunVerdict::Valid {
-            let must_stop = || is_interrupted() || started.elapsed() >= budget;
+            recheck.close_gaps(variations, directory, &must_stop)?;
+        }
+        if matches!(recheck.ending, Ending::GapsRemain | Ending::OutOfTime) {
+            recheck.notes.extend(variations.gaps());
+        }
+        if recheck.verdict() == RunVerdict::Valid {
             recheck.run_controls(variations, directory, &must_stop)?;
         }
 

@@ -42,7 +42,7 @@ pub struct Recheck {
     /// The run to keep as evidence: the failed run, or else the first undecided run, or else the first that
     /// could not have exposed the bug.
     pub(super) kept: Option<FinishedRun>,
-    /// The engine's notes on what the runs tested. Only set if the bug is fixed.
+    /// The engine's notes on what the runs tested if the bug is fixed, or else on what they left out.
     pub(super) notes: Vec<String>,
     pub(super) took: Duration,
 }
@@ -57,6 +57,8 @@ pub(super) enum Ending {
     NothingTested,
     /// No run with lengthened faults could have exposed the bug.
     LongFaultsUntested,
+    /// The variations passed, but the finding's faults couldn't hit some important requests.
+    GapsRemain,
     OutOfTime,
     Interrupted,
     /// The variations passed, but so did each attempt of a control in which `victims` lost their data.
@@ -246,6 +248,10 @@ impl Recheck {
                 "the runs with longer faults could not have shown the bug".to_owned(),
                 "if your change doesn't raise a timeout, skip these runs with `--long-faults no`",
             ),
+            Ending::GapsRemain => (
+                format!("{no_failure}, but the bug may have moved to an untested request"),
+                "make the system send these requests more often, for example with shorter timers",
+            ),
             Ending::Interrupted => (format!("interrupted after {passes}"), "let the recheck finish"),
             _ if self.saved.rate.is_none() => (
                 format!("{no_failure}, but it is not known how often they failed before"),
@@ -264,6 +270,7 @@ impl Recheck {
             _ => (format!("time ran out after {passes}"), "raise --for"),
         };
         let mut synopsis = Synopsis::new(headline);
+        self.notes.iter().for_each(|note| synopsis.add_sentence(note));
         if let Some(run) = &self.kept
             && let Some(why) = run.why_uncounted()
         {

@@ -224,6 +224,59 @@ fn faults_on_an_external_cluster_are_lengthened_only_on_request() {
     }
 }
 
+/// Passing variations that leave a gap. The script has the runs that are aimed at it. After the last one, the
+/// gap is closed if the script ends with `.`, and can't be closed if it ends with `!`.
+struct WithGap(&'static str, AtomicU64);
+
+impl Variations for WithGap {
+    fn run(
+        &self,
+        number: u64,
+        out: &Path,
+        stop: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<RunOutcome>, CliError> {
+        Scripted("p").run(number, out, stop)
+    }
+
+    fn gaps(&self) -> Option<String> {
+        Some("Not tested: `COMMIT`.".to_owned())
+    }
+
+    fn close_gaps(&self, out: &Path, stop: &(dyn Fn() -> bool + Sync)) -> Result<GapRun, CliError> {
+        let number = self.1.fetch_add(1, Ordering::Relaxed);
+        Ok(match self.0.as_bytes()[usize::try_from(number).unwrap()] {
+            b'.' => GapRun::Unnecessary,
+            b'!' => GapRun::Futile,
+            _ => Scripted(self.0)
+                .run(number, out, stop)?
+                .map_or(GapRun::Stopped, |run| GapRun::Finished(run.into())),
+        })
+    }
+
+    fn threads(&self) -> usize {
+        1
+    }
+}
+
+#[test]
+fn fix_must_close_the_gaps() {
+    for (runs, status, reason) in [
+        ("pinp.", "fixed", "0 of 7 runs failed"),
+        ("pp!", "unknown", "may have moved to an untested request. Not tested: `COMMIT`."),
+        ("px", "unknown", "time ran out after 7 of the required 7 runs passed. Not tested: `COMMIT`."),
+        ("pu.", "unknown", "the nodes never agreed"),
+        ("ps.", "still-fails", "in run 9"),
+        ("po.", "other-bug", "in run 9"),
+    ] {
+        let scratch = tempfile::tempdir().unwrap();
+        let runs = WithGap(runs, AtomicU64::new(0));
+        let result =
+            lost_write(Some((5, 5))).recheck(&runs, scratch.path(), Duration::MAX, None).unwrap().object();
+        assert_eq!(result["status"], status, "{result}");
+        assert!(result["reason"].as_str().unwrap().contains(reason), "{result}");
+    }
+}
+
 struct ScriptedControl(&'static str);
 
 impl Control for ScriptedControl {

@@ -3,6 +3,8 @@
 use report::{Coverage, Rule};
 
 use super::*;
+use crate::case;
+use crate::conditions::requests::tests::run_with;
 
 fn coverage(faults: &[&str]) -> Coverage {
     let mut coverage = Coverage::default();
@@ -103,6 +105,79 @@ fn finding_is_known_only_if_the_further_faults_pass_alone() {
         known.separate(1, &mut case, &mut outcome, &repeat).unwrap();
         assert_eq!(outcome.has_only_known_findings(), recurs);
     }
+}
+
+/// Separates a run that had the fault `kind` at each of the requests `hit`, given a known finding with that
+/// fault at `SET a`. `fails` decides from a rerun's schedule whether the rerun has the finding too.
+///
+/// Returns `None` if the finding is known, and otherwise the requests of the case to reduce.
+fn new_requests(kind: &str, hit: &[&str], fails: &dyn Fn(&str) -> bool) -> Option<Vec<&'static str>> {
+    let temporary = tempfile::tempdir().unwrap();
+    let system = temporary.path().join("system.toml");
+    let text = "protocol = 'http'\nconnect-to = 'api'\nop.pay.request = 'POST /'
+        invariant = [{ name = 'holds', command = ['true'] }]
+        role.api = { nodes = 1, start = ['true', '{host}', '{port}'] }
+        role.db = { nodes = 1, start = ['true', '{host}', '{port}'] }";
+    std::fs::write(&system, text).unwrap();
+
+    let named_in = |schedule: &str| {
+        ["SET a", "SET b", "SET c"].into_iter().filter(|name| schedule.contains(name)).collect_vec()
+    };
+    let execute = |schedule: &str, has_failed: bool| {
+        let directory = RunDirectory::create(temporary.path(), "run").unwrap();
+        let record = run_with(kind, &named_in(schedule).into_iter().map(|name| (name, 1)).collect_vec());
+        record.save(&directory).unwrap();
+        directory.write("schedule.toml", schedule).unwrap();
+        let directory = Some(directory.path().to_owned());
+        let mut outcome = RunOutcome { coverage: coverage(&[kind]), directory, ..RunOutcome::default() };
+        outcome.set_findings(has_failed.then(|| Finding::new(Kind::Invariant, "lost job", "")));
+        outcome
+    };
+
+    let step = |name| {
+        let on = format!("{{ response = '{name}', peer = 'db' }}");
+        format!("[[step]]\nat = '1s'\nlasting = '1s'\nfault = '{kind}'\nnodes = 'api'\non = {on}\n")
+    };
+    let schedule: String = hit.iter().map(step).collect();
+    let mut outcome = execute(&schedule, true);
+    let mut case = Case { schedule: Some(schedule), ..Case::default() };
+    case.chosen.common.system = Some(system.to_str().unwrap().to_owned());
+    let known = KnownFindings(vec![KnownFinding {
+        path: "known".to_owned(),
+        saved: conditions::finding_of("lost job", &run_with(kind, &[("SET a", 1)])),
+        identity: Identity::from_case(&case),
+    }]);
+    let rerun = |case: &Case| {
+        let schedule = case.schedule.as_deref().unwrap();
+        Ok(Ended::Outcome(Box::new(execute(schedule, fails(schedule)))))
+    };
+    known.separate(1, &mut case, &mut outcome, &rerun).unwrap();
+    (!outcome.has_only_known_findings()).then(|| named_in(&case.schedule.unwrap()))
+}
+
+#[test]
+fn known_request_does_not_hide_the_same_violation_at_another_request() {
+    let one_bug = |schedule: &str| schedule.contains("SET a");
+    let two_bugs = |schedule: &str| schedule.contains("SET a") || schedule.contains("SET c");
+    for kind in ["lose-response", "kill"] {
+        assert_eq!(new_requests(kind, &["SET a"], &|_| unreachable!()), None);
+        assert_eq!(new_requests(kind, &["SET a", "SET b", "SET c"], &one_bug), None);
+        assert_eq!(new_requests(kind, &["SET c"], &two_bugs), Some(vec!["SET c"]));
+        assert_eq!(new_requests(kind, &["SET a", "SET c"], &two_bugs), Some(vec!["SET c"]));
+    }
+    assert_eq!(new_requests("kill", &["SET a", "SET b", "SET c"], &two_bugs), Some(vec!["SET c"]));
+}
+
+#[test]
+fn kill_at_another_request_may_trigger_the_known_bug_by_chance() {
+    // Of the reruns, the group fails, and so does the first attempt at `SET b` alone.
+    let reruns = std::cell::Cell::new(0);
+    let by_chance = |_: &str| reruns.replace(reruns.get() + 1) < 2;
+    assert_eq!(new_requests("kill", &["SET b", "SET c"], &by_chance), None);
+
+    // Any other fault only affects its own connection, so one failure is enough.
+    reruns.set(1);
+    assert_eq!(new_requests("lose-response", &["SET a", "SET b"], &by_chance), Some(vec!["SET b"]));
 }
 
 #[test]

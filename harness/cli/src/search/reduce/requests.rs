@@ -10,26 +10,20 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use itertools::Itertools as _;
-use nemesis::{End, FaultEntry, RequestFault, Roles, Span, Start, Step, Time, Wait};
+use nemesis::{End, RequestFault, Roles, Span, Start, Step, Time, Wait};
 use report::exit::CliError;
 use report::{Finding, InjectedFault, RunOutcome};
 use runner::RealRun;
 
 use crate::case::Case;
-use crate::conditions::requests::{MAX_REDUCED_STEPS, can_imitate, injects, key, request_of, waits_for};
+use crate::conditions::requests::{MAX_REDUCED_STEPS, can_imitate, injects, key, request_of};
 use crate::conditions::{calls_between_roles, target_names};
-use crate::search::candidate::{Candidate, MAX_GAP, SMALL_GROUP, lasting};
-use crate::search::recorded::{duration, record_of};
+use crate::search::candidate::{CONFIRMATIONS, Candidate, MAX_GAP, SMALL_GROUP, lasting};
+use crate::search::recorded::record_of;
 use crate::search::tries::Tries;
 
 /// The number of most suspicious faults that are each tried alone, before groups of faults are tried.
 const SINGLES: usize = 4;
-/// The number of consecutive reruns that must fail for a case to count as a reliable reproduction.
-const CONFIRMATIONS: usize = 3;
-/// The number of times that the rarest targeted request should occur in a run. The run is extended for this,
-/// up to `MAX_WAIT`.
-const OCCURRENCES: u32 = 5;
-const MAX_WAIT: Duration = Duration::from_secs(45);
 const BRIEF_FAULT: Span = Span::millis(100);
 /// The time limit of a run that tries faults at requests in place of timed faults.
 const SWEEP_TIME: Duration = Duration::from_secs(40);
@@ -62,7 +56,11 @@ impl Narrowing<'_> {
             return Ok(None);
         }
         let similar = similar_faults(run, self.finding_in(run));
-        let Some(sweep) = self.sweep(&similar) else { return Ok(None) };
+        if similar.is_empty() {
+            return Ok(None);
+        }
+        let sweep =
+            self.original.sweep(similar.iter().map(|(fault, from, _)| (*fault, from.as_str())), SWEEP_TIME);
         let Some((_, failed)) = self.first_failure(std::slice::from_ref(&sweep))? else { return Ok(None) };
         let Some(swept) = record_of(&failed)? else { return Ok(None) };
 
@@ -74,19 +72,6 @@ impl Narrowing<'_> {
             similar.iter().any(|(fault, _, to)| step.request_fault() == Some(*fault) && peer == Some(to))
         });
         Ok(self.narrow(&steps, &swept)?.filter(|named| named.candidate.steps.len() <= MAX_REDUCED_STEPS))
-    }
-
-    /// Returns a case that injects each fault at every request of its sender. `faults` holds (fault, sender,
-    /// peer).
-    fn sweep(&self, faults: &[(RequestFault, String, String)]) -> Option<Case> {
-        if faults.is_empty() {
-            return None;
-        }
-        let names = faults.iter().map(|(fault, from, _)| (fault.sweep_name(), from.as_str())).unique();
-        let entries = names.map(|(name, from)| FaultEntry::new(name, Some(from))).collect_vec();
-        let mut case = self.original.repeating(Vec::new(), SWEEP_TIME).to_case();
-        case.generated.common.nemesis = Some(entries.into());
-        Some(case)
     }
 
     fn narrow(&self, steps: &[Step], run: &RealRun) -> Result<Option<NamedCase>, CliError> {
@@ -101,11 +86,14 @@ impl Narrowing<'_> {
                     .iter()
                     .any(|old| old.len() == group.len() && group.iter().all(|step| old.contains(step)))
             });
-            let cases = groups.iter().map(|group| self.candidate(group, run).to_case()).collect_vec();
+            let cases = groups
+                .iter()
+                .map(|group| self.original.repeating_long_enough(group, run).to_case())
+                .collect_vec();
             let Some((index, failed)) = self.first_failure(&cases)? else { break };
             tried.extend_from_slice(&groups[..=index]);
             let group = &groups[index];
-            let candidate = self.candidate(group, run);
+            let candidate = self.original.repeating_long_enough(group, run);
             match group.len() {
                 0 => return Ok(Some(NamedCase { candidate, is_reliable: false })),
                 // Accept a single fault only if it reproduces the bug reliably. One failure may be luck,
@@ -144,7 +132,7 @@ impl Narrowing<'_> {
             step.end = End::Lasting(Wait::Exactly(BRIEF_FAULT));
         }
         for steps in [brief.as_slice(), steps].into_iter().dedup() {
-            let candidate = self.candidate(steps, run);
+            let candidate = self.original.repeating_long_enough(steps, run);
             let mut failures = 0;
             let cases = vec![candidate.to_case(); CONFIRMATIONS];
             self.tries.probe(&cases, self.deadline, &mut |_, failed| {
@@ -165,20 +153,6 @@ impl Narrowing<'_> {
             if first.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         Ok(first)
-    }
-
-    /// Returns a case that repeats these steps. Its time limit is extended so that the rarest targeted
-    /// request can occur several times, based on that request's frequency in `run`.
-    fn candidate(&self, steps: &[Step], run: &RealRun) -> Candidate {
-        let rows = run.details.requests.rows().iter();
-        let awaited = rows.filter(|row| steps.iter().any(|step| waits_for(step, row, &self.original.roles)));
-        let seen = awaited.filter_map(|row| u32::try_from(row.seen).ok()).min();
-        let interval = seen.and_then(|seen| duration(run).checked_div(seen)).unwrap_or_default();
-        // Allow less time for a group of steps than for a single step. Nearly every group targets some rare
-        // request, and waiting for it in every run would use up the reducer's budget.
-        let limit = if steps.len() == 1 { MAX_WAIT } else { MAX_WAIT / 2 };
-        let wait = Duration::from_secs((interval * OCCURRENCES).min(limit).as_secs());
-        self.original.repeating(steps.to_vec(), wait)
     }
 
     fn finding_in<'r>(&self, run: &'r RealRun) -> Option<&'r Finding> {
@@ -231,12 +205,14 @@ fn ranked(steps: &[Step], run: &RealRun, finding: Option<&Finding>, roles: &Role
     for fault in cited.into_iter().chain(nearest) {
         let length = fault.heal_requested.since(fault.began);
         let matching = steps.iter().filter(|step| injects(step, fault, roles));
-        let Some(mut step) = matching.min_by_key(|step| lasting(step).abs_diff(length)).cloned() else {
-            continue;
-        };
-        step.start = Start::At(Time::default());
-        if !distinct.contains(&step) {
-            distinct.push(step);
+        // The record doesn't say whether the fault hit an empty response, so keep a step for each case.
+        let closest = matching.sorted_by_key(|step| lasting(step).abs_diff(length));
+        for step in closest.unique_by(|step| step.moment.as_ref().map(|moment| moment.is_empty)) {
+            let mut step = step.clone();
+            step.start = Start::At(Time::default());
+            if !distinct.contains(&step) {
+                distinct.push(step);
+            }
         }
     }
     distinct
@@ -315,5 +291,12 @@ mod tests {
             ranked.into_iter().map(|step| step.moment.unwrap().pattern).collect_vec(),
             ["COMMIT", "BEGIN"]
         );
+    }
+
+    #[test]
+    fn steps_at_empty_and_other_responses_are_both_suspects() {
+        let mut steps = ["SET a", "SET a"].map(kill_at);
+        steps[1].moment.as_mut().unwrap().is_empty = true;
+        assert_eq!(ranked(&steps, &run_with("kill", &[("SET a", 2)]), None, &roles()).len(), 2);
     }
 }
