@@ -185,6 +185,7 @@ impl RequestTraps {
         }
         if let Some(row) = self.catalog.rows.get_mut(&key) {
             row.count_request(access, phase == Phase::Work { is_background: true });
+            row.causes.is_spontaneous |= !self.startups.is_warm(link.from, self.now);
             // Provoking a request is pointless if its sender isn't ready for faults yet.
             if !self.down.contains(&link.from) {
                 let has_restarted = self.startups.has_just_restarted(link.from, self.now);

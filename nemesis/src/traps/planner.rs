@@ -158,6 +158,7 @@ pub(super) struct Planner {
     /// The last time at which a connection was held or a node was down.
     last_busy: Time,
     kills_by_role: BTreeMap<String, u64>,
+    fault_count: u64,
     last_review: Time,
     median_seen: u64,
     /// Faults to repeat in order to provoke a request. Maps the request that gets the fault to that fault and
@@ -186,6 +187,7 @@ impl Planner {
             crash_only: Nodes::new(),
             last_busy: zero,
             kills_by_role: BTreeMap::new(),
+            fault_count: 0,
             last_review: zero,
             median_seen: 0,
             provocations: BTreeMap::new(),
@@ -242,17 +244,22 @@ impl Planner {
     /// Records that a node has exited without being killed. From now on, it gets one fault at a time.
     pub(super) fn on_crash(&mut self, node: NodeId, catalog: &mut Catalog) {
         let faults = self.faults.iter().filter(|fault| fault.disturbs(node)).collect_vec();
-        if faults.is_empty() || !self.crash_only.insert(node) {
-            return;
-        }
-        for RecentFault { link, cause, .. } in &faults {
-            self.urgency.mark_crash_only(if link.from == node { &cause.key.from } else { &cause.key.to });
-            // If there were several faults, then the crash may have hidden the damage of all but one.
-            if faults.len() > 1
-                && let Some(row) = catalog.rows.get_mut(&cause.key)
-            {
-                row.discount_fault(Target { fault: cause.plan.fault, point: cause.point });
+        let Some(last) = faults.last() else { return };
+        self.urgency.mark_crash_only(if last.link.from == node {
+            &last.cause.key.from
+        } else {
+            &last.cause.key.to
+        });
+
+        // If several faults came close together, then the crash may have hidden the damage of all but one.
+        if self.crash_only.insert(node) && faults.len() > 1 {
+            for RecentFault { cause, .. } in faults {
+                if let Some(row) = catalog.rows.get_mut(&cause.key) {
+                    row.discount_fault(Target { fault: cause.plan.fault, point: cause.point });
+                }
             }
+        } else if let Some(row) = catalog.rows.get_mut(&last.cause.key) {
+            row.has_crashed_node = true;
         }
     }
 
@@ -260,7 +267,10 @@ impl Planner {
     pub(super) fn observe(&mut self, arrival: &mut Arrival<'_>, row: &mut Row, is_exposed: bool) {
         let work_time = self.urgency.observe(&arrival.key.from, self.now);
         let last = row.sighting(arrival.point);
-        arrival.follows_pause = last.is_none_or(|last| work_time >= last.work_time + PAUSE);
+        // A restart pauses all regular requests, which doesn't make them scarce.
+        let was_interrupted = arrival.is_resuming && row.causes.is_spontaneous;
+        arrival.follows_pause =
+            !was_interrupted && last.is_none_or(|last| work_time >= last.work_time + PAUSE);
 
         // Some responses occur only at a retry, such as zero rows for an idempotent insert. Those are spared.
         let is_retried = arrival.point != Point::Request && self.may_be_retry(arrival.key);
@@ -290,6 +300,7 @@ impl Planner {
         };
         let cause = Cause { key: key.clone(), point, plan };
         self.faults.push(RecentFault { id, link, cause, is_first, began: self.now, ended: None });
+        self.fault_count += 1;
         self.last_busy = self.now;
         self.provocations.clear();
         Some(plan)

@@ -15,6 +15,8 @@ pub(super) struct Row {
     pub(super) seen: u64,
     pub(super) access: Access,
     pub(super) is_background: bool,
+    /// True if a fault at this request has made a node exit.
+    pub(super) has_crashed_node: bool,
     pub(super) occasions: Occasions,
     sightings: BTreeMap<Point, Sighting>,
     /// The faults that the planner should inject.
@@ -42,6 +44,7 @@ impl Row {
             seen: 0,
             access: Access::Read,
             is_background: false,
+            has_crashed_node: false,
             occasions: Occasions::default(),
             sightings: BTreeMap::new(),
             wanted,

@@ -74,6 +74,26 @@ fn crash_only_worker_gets_faults_at_its_writes_but_not_at_its_startup() {
 }
 
 #[test]
+fn write_that_the_worker_survives_comes_before_further_crashes() {
+    // The worker starts late, and exits after each fault at the first request of its loop.
+    let mut start = 80;
+    let run = Run::play(&sweep("lose-request,lose-response"), &[], 60, |run, tick| {
+        run.call("POST /orders", false);
+        if tick < start {
+            return;
+        }
+        if run.send(WORKER, "POST /claim", Some(false)).is_some() {
+            start = tick + 100;
+            run.traps.on_exit(WORKER.from);
+        } else {
+            run.send(WORKER, "POST /receipts", Some(false));
+        }
+    });
+    let names = run.hits.iter().filter(|hit| hit.from == "worker").map(|hit| &hit.name);
+    itertools::assert_equal(names.take(3), ["POST /claim", "POST /receipts", "POST /receipts"]);
+}
+
+#[test]
 fn no_fault_is_repeated_while_a_write_is_untested() {
     let run = Run::play(&sweep("requests"), &[], 120, |run, _| {
         for number in 0..10 {

@@ -8,7 +8,6 @@ use std::time::Duration;
 use itertools::Itertools as _;
 
 use super::{Arrival, Class, Plan, Planner, REACTION};
-use crate::traps::WARM_UP;
 use crate::traps::catalog::{Catalog, Key};
 use crate::traps::counts::Point;
 use crate::traps::row::Row;
@@ -17,6 +16,8 @@ use crate::{NodeId, RequestFault};
 /// How often a fault may be repeated to provoke a particular request. The count is reset in `take_turns`.
 const MAX_PROVOCATIONS: u32 = 4;
 const MAX_CAUSES: usize = 32;
+/// Faults don't explain a request that has been sent more than this many times for each of them.
+const MAX_PER_FAULT: u64 = 4;
 /// The time that a node gets to restart and send the provoked request.
 const RESTART: Duration = Duration::from_secs(6);
 
@@ -34,7 +35,7 @@ pub(super) struct Cause {
 pub(in crate::traps) struct Causes {
     scores: BTreeMap<Cause, u32>,
     /// True if the request also occurs without any fault.
-    is_spontaneous: bool,
+    pub(in crate::traps) is_spontaneous: bool,
     /// True if the request has followed a restart.
     is_recovery: bool,
     pub(super) provocations: u32,
@@ -46,7 +47,7 @@ impl Planner {
     pub(in crate::traps) fn note_causes(&self, row: &mut Row, sender: NodeId, has_restarted: bool) {
         let causes = &mut row.causes;
         let is_calm = !has_restarted && self.now.since(self.last_busy) > 2 * REACTION;
-        causes.is_spontaneous |= self.now < WARM_UP || is_calm;
+        causes.is_spontaneous |= is_calm || row.seen > MAX_PER_FAULT * self.fault_count;
         if causes.is_spontaneous {
             causes.scores.clear();
             return;
@@ -77,7 +78,8 @@ impl Planner {
     pub(super) fn provoke(&mut self, arrival: &Arrival<'_>, catalog: &mut Catalog) -> Option<Plan> {
         let (cause, wanted) = self.provocations.get(arrival.key)?.clone();
         let is_ready = self.is_ready(Class::of(cause.plan.fault), true);
-        if cause.point != arrival.point || self.provoked.is_some() || !is_ready {
+        // A node that has only just restarted may be about to send the wanted request anyway.
+        if arrival.is_resuming || cause.point != arrival.point || self.provoked.is_some() || !is_ready {
             return None;
         }
         let causes = &mut catalog.rows.get_mut(&wanted)?.causes;

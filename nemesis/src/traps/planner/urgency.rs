@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::Class;
 use crate::traps::catalog::{Catalog, Key};
-use crate::traps::counts::{Point, Target, needed_tries};
+use crate::traps::counts::{Access, Point, Target, needed_tries};
 use crate::traps::row::Row;
 use crate::{RequestFault, Time};
 
@@ -30,20 +30,24 @@ const MAX_FAILED_ATTEMPTS: u64 = 4;
 /// The position of an untested write in the order of faults. Lower ranks come first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Rank {
-    /// Polls and heartbeats come after the requests that the clients' operations cause.
+    /// Polls, heartbeats and pushes come after the requests that the clients' operations cause.
     is_idle: bool,
     pub(super) class: Class,
     /// Losses come first, because they take the least time.
     is_delay: bool,
+    /// A fault that is likely to cost a restart comes after those that the sender may survive.
+    may_crash: bool,
 }
 
 impl Rank {
     /// Returns the rank of a target that has had `tries` faults, or `None` unless it is an untested write.
     pub(super) fn of(key: &Key, row: &Row, target: Target, tries: u64) -> Option<Rank> {
+        let is_push = row.access == Access::Unknown && !row.has_response();
         (row.access.may_write() && tries < needed_tries(&key.pattern)).then(|| Rank {
-            is_idle: row.is_background || target.point == Point::EmptyResponse,
+            is_idle: row.is_background || is_push || target.point == Point::EmptyResponse,
             class: Class::of(target.fault),
             is_delay: target.fault == RequestFault::DelayRequest,
+            may_crash: row.has_crashed_node,
         })
     }
 }

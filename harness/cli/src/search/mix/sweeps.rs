@@ -24,7 +24,7 @@ const OCCASIONAL_PERIOD: u64 = 16;
 const DATABASE_SECONDS: f64 = 30.0;
 /// The time limit of the first sweep on an application. It tests the most important writes first, and a short
 /// run reports their bugs sooner.
-const FIRST_SECONDS: f64 = 60.0;
+const FIRST_SECONDS: f64 = 90.0;
 /// How many times the search tries to inject each kind of fault into each request. Further injections don't
 /// count as progress. Repeats are useful because they vary, for example in the length of a delay.
 const WANTED_TRIES: u64 = 3;
