@@ -109,7 +109,7 @@ impl Occasions {
         let is_useful = move |point: &Point| match point {
             Point::Request => true,
             Point::Response => self.response > 0,
-            // A read that found nothing is usually an idle poll, and tests less than one that found something.
+            // A read that found nothing is usually an idle poll, which tests little.
             Point::EmptyResponse => self.empty_response > 0 && (access.may_write() || self.response == 0),
         };
         Point::ALL
@@ -192,11 +192,7 @@ impl RequestCounts {
         self.name == RequestCounts::PLACEHOLDER
     }
 
-    /// True if the request may write, and is common enough to be hit.
-    pub fn is_important(&self) -> bool {
-        self.is_required_at(Point::Request)
-    }
-
+    /// True if the request may write, and this point is common enough to be hit.
     fn is_required_at(&self, point: Point) -> bool {
         let occasions = self.occasions.at(point);
         let is_usual = 2 * occasions >= self.occasions.request;
@@ -219,7 +215,7 @@ impl RequestCounts {
         })
     }
 
-    /// Counts the injections that have helped to close a gap at a write. It grows while a test makes progress.
+    /// Counts the injections that have helped to close a gap at a write. It grows with progress.
     pub fn progress(&self) -> u64 {
         if !self.access.may_write() {
             return 0;

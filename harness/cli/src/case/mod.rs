@@ -36,6 +36,7 @@ use crate::args::{RunArgs, RunFlags};
 
 /// All inputs that are needed to repeat a run.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(crate) struct Case {
     /// The flags that the user gave.
     pub(crate) chosen: RunFlags,

@@ -34,6 +34,7 @@ pub const ENOUGH_RUNS_FOR_NAMED_KINDS: u64 = 2;
 
 /// The requirements that a series of runs must meet to be valid, beyond finding no violation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the requirements are independent")]
 pub struct Rule {
     /// True if the requested faults must take effect for the series to be valid.
     pub requires_faults: bool,

@@ -21,6 +21,7 @@ const UNLIMITED_SEEDS: u64 = 1_000_000_000;
 
 /// The settings that all parts of a series share.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the requirements are independent")]
 pub struct Definition {
     pub(crate) command: String,
     files: u32,

@@ -84,6 +84,7 @@ impl Default for LoadOptions {
 
 /// The timing of a run's faults, and which of them must take effect.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct InjectionOptions {
     /// The durations of random faults and of the quiet periods between them.
     pub rhythm: Rhythm,

@@ -38,6 +38,7 @@ struct CommandEntry {
     #[serde(default)]
     environment: BTreeMap<String, Spanned<String>>,
     #[serde(default)]
+    #[expect(clippy::zero_sized_map_values, reason = "a TOML table can only be read as a map")]
     arguments: BTreeMap<Spanned<String>, IgnoredAny>,
 }
 

@@ -1,7 +1,7 @@
 //! Extends a run with faults at every request until each write has had each of them.
 //!
-//! The run gets more time in small steps, as long as the gaps are still closing. A run whose time the user has
-//! limited is never extended.
+//! The run gets more time in small steps, as long as the gaps are still closing. A run whose time the user
+//! has limited is never extended.
 
 use std::mem;
 use std::time::Duration;
@@ -52,8 +52,8 @@ impl Extension {
         let progress = table.progress();
         self.progress.take_if(|(earlier, _)| progress > *earlier);
         let (_, since) = self.progress.get_or_insert((progress, end));
-        // Add one more step after the last gap, which usually is a kill. That step repeats the network faults,
-        // whose damage a restart may have repaired.
+        // Add one more step after the last gap, which usually is a kill. That step repeats the network
+        // faults, whose damage a restart may have repaired.
         let has_gaps = !table.required_gaps().is_empty();
         let had_gaps = mem::replace(&mut self.has_gaps, has_gaps);
         (has_gaps || had_gaps) && end.since(*since) < MAX_STALL && end.since(Time::default()) < MAX_LENGTH
