@@ -1,17 +1,12 @@
 //! Injects every kind of fault into every distinct request, for `--nemesis requests`.
 //!
 //! Untested writes come first, in the order of their [`urgency`], and the roles take turns. No fault is
-//! repeated while such a write keeps occurring, except to provoke a request that has [`causes`].
-//!
-//! After that, the planner works in rounds. In round *n*, an arriving request can get any fault that it has
-//! had fewer than *n* times. A round ends when no fault has been injected for a while. Faults at common
-//! requests are spaced further apart, which gives rare requests priority.
-//!
-//! A kill is slow, and would hide a wrong reaction to the previous fault. Kills therefore have their own
-//! rounds, which alternate with the rounds of network faults. A run ends with network faults, because a
-//! restart repairs some of their damage, such as a job that is stuck with a worker.
+//! repeated while such a write keeps occurring, except to provoke a request that has [`causes`]. After that,
+//! the planner works in [`rounds`]. Faults at common requests are spaced further apart, which gives rare
+//! requests priority.
 
 mod causes;
+mod rounds;
 mod urgency;
 
 use std::collections::BTreeMap;
@@ -54,8 +49,6 @@ const PAUSE: Duration = Duration::from_secs(3);
 const MAX_TURN: Duration = Duration::from_mins(1);
 /// The maximum length of the fault-free period at the end of a run.
 const COOL_DOWN: Duration = Duration::from_secs(3);
-/// Requests that haven't been seen for this long are ignored when counting the completed rounds.
-const RECENT: Duration = Duration::from_secs(6);
 const REVIEW_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A request is rare if the median request is this many times more frequent.
@@ -104,11 +97,6 @@ enum Class {
 impl Class {
     fn of(fault: RequestFault) -> Class {
         if fault == RequestFault::Kill { Class::Kills } else { Class::Network }
-    }
-
-    /// Returns the idle time, without any active fault, after which a round of this class ends.
-    fn idle_timeout(self) -> Duration {
-        Duration::from_secs(if self == Class::Kills { 5 } else { 2 })
     }
 }
 
@@ -414,12 +402,6 @@ impl Planner {
         !is_next && waited < TURN_WAIT && self.urgency.has_other_role(role, class)
     }
 
-    /// True if a target that has had `tries` faults needs another in the current round.
-    fn is_in_round(&self, key: &Key, target: Target, tries: u64) -> bool {
-        let class = Class::of(target.fault);
-        self.turn == Some(class) && tries < self.rounds[class as usize] * weight(key)
-    }
-
     /// True if the rate limits allow another fault now. The limits are looser for a rare request.
     fn is_ready(&self, class: Class, is_rare: bool) -> bool {
         let calm = self.now.since(self.last_busy);
@@ -465,58 +447,6 @@ impl Planner {
         };
         Plan { fault, sever, lasting }
     }
-
-    /// Chooses whether network faults or kills come next, once the current round is over or has taken too
-    /// long.
-    fn take_turns(&mut self, catalog: &mut Catalog) {
-        let idle = self.now.since(self.last_busy.max(self.turn_began));
-        let is_round_over = self.turn.is_none_or(|class| idle >= class.idle_timeout());
-        let has_passed_kills_end = self.turn_began < self.kills_end && self.kills_end <= self.now;
-        if !is_round_over && !has_passed_kills_end && self.now.since(self.turn_began) < self.max_turn {
-            return;
-        }
-
-        let mut candidates = Vec::new();
-        for class in [Class::Network, Class::Kills] {
-            let Some(completed) = self.completed_rounds(class, catalog) else { continue };
-            let round = &mut self.rounds[class as usize];
-            if is_round_over && self.turn == Some(class) {
-                *round += 1;
-            }
-            // Skip the rounds whose faults have all been injected already, for example by earlier runs.
-            *round = (*round).max(completed + 1);
-            candidates.push(class);
-        }
-        if self.now >= self.kills_end && candidates.contains(&Class::Network) {
-            candidates = vec![Class::Network];
-        }
-        // Choose the class with the lower round number. On a tie, switch classes.
-        let next = candidates
-            .into_iter()
-            .min_by_key(|class| (self.rounds[*class as usize], self.turn == Some(*class)));
-        self.turn = next.or(self.turn);
-        self.turn_began = self.now;
-        for row in catalog.rows.values_mut() {
-            row.causes.provocations = 0;
-        }
-    }
-
-    /// Returns the number of rounds that every recently seen request has completed, or `None` if no fault of
-    /// this class applies to those requests.
-    fn completed_rounds(&self, class: Class, catalog: &Catalog) -> Option<u64> {
-        let recent = catalog.rows.iter().filter(|(_, row)| self.now.since(row.last_seen()) <= RECENT);
-        let rounds = recent.filter_map(|(key, row)| {
-            row.tries()
-                .filter(|(target, _)| Class::of(target.fault) == class)
-                .map(|(_, tries)| tries / weight(key))
-                .min()
-        });
-        rounds.min()
-    }
-}
-
-fn weight(key: &Key) -> u64 {
-    if key.pattern == RequestCounts::UNNAMED { UNNAMED_WEIGHT.into() } else { 1 }
 }
 
 fn cycle(millis: &[u64], turn: u64) -> Span {
