@@ -19,7 +19,15 @@ use crate::{RunDirectory, stamp};
 /// A part's directory, locked so that only one process can use it at a time.
 pub(super) struct PartDirectory {
     pub(super) path: PathBuf,
-    _lock: File,
+    lock: File,
+}
+
+impl Drop for PartDirectory {
+    fn drop(&mut self) {
+        // Closing the file isn't enough, because a child that another thread has just forked shares the lock
+        // until it executes its program. Ignore errors, because some file systems have no locks.
+        let _ = self.lock.unlock();
+    }
 }
 
 impl PartDirectory {
@@ -39,7 +47,7 @@ impl PartDirectory {
                 "another process is already running part {part} in {path}"
             )));
         }
-        Ok(PartDirectory { path, _lock: lock })
+        Ok(PartDirectory { path, lock })
     }
 
     /// Returns the record of an interrupted earlier process that tested the same code, and otherwise `new`.
