@@ -18,8 +18,8 @@ impl Mix {
     pub(super) fn opening(&self) -> Vec<Vec<Goal>> {
         vec![
             self.fault_goals(),
-            self.kill_goals(&self.required_kills()),
             self.link_goals(),
+            self.kill_goals(&self.required_kills()),
             self.workload_goals(),
             self.long_fault_goals(),
             self.durability_goals(),

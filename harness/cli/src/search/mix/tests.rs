@@ -263,7 +263,7 @@ fn sweeps_differ_and_continue_after_a_violation() {
 #[test]
 fn first_runs_and_extra_runs_kill_each_role() {
     let (mix, _file) = with_calls(APPLICATION, "");
-    assert!(values(&first_cases(&mix, 3), "--nemesis").iter().any(|list| list.matches("kill").count() == 2));
+    assert!(values(&first_cases(&mix, 4), "--nemesis").iter().any(|list| list.matches("kill").count() == 2));
     for role in ["a", "b"] {
         let case = mix.extra_case(7, &ExtraRun::Kills(vec![role.to_owned()])).unwrap();
         let is_default = mix.plan.layout.roles().default_role().name() == role;
