@@ -39,8 +39,9 @@ const REACTION: Duration = Duration::from_secs(1);
 /// The time that a node gets instead if it has exited on an error before. A second fault in that time could
 /// hide the damage of the first. For example, a worker drops a job, but crashes before it records that.
 const CRASH_ONLY_REACTION: Duration = Duration::from_millis(2_500);
-/// How long a fault is remembered after its end, as a possible cause of a crash.
-const MEMORY: Duration = Duration::from_secs(10);
+/// How long a fault is remembered after its end, as a possible cause of a crash. A worker may retry for
+/// a while before it exits.
+const MEMORY: Duration = Duration::from_secs(30);
 /// How long a role that has just had a fault waits for another role to take its turn.
 const TURN_WAIT: Duration = Duration::from_millis(600);
 /// A request that follows a pause of this length may not recur soon, so it can't wait for its turn.
@@ -365,6 +366,9 @@ impl Planner {
         if arrival.is_resuming && !row.access.may_write() && self.crash_only.contains(&arrival.link.from) {
             return false;
         }
+        if rank.is_none_or(|rank| rank.is_idle) && self.is_reserved(arrival) {
+            return false;
+        }
         if self.provoked.is_some() {
             return rank.is_some() || self.is_in_round(key, target, tries);
         }
@@ -389,6 +393,13 @@ impl Planner {
             && class == urgent.class
             && !self.must_yield(&key.from, class)
             && self.is_ready(class, is_rare)
+    }
+
+    /// True if a fault here could cost a restart of a node whose own work is still untested. That includes a
+    /// lost push, which resets the connection of its receiver.
+    fn is_reserved(&self, Arrival { link, key, .. }: &Arrival<'_>) -> bool {
+        let has_untested_work = |role| self.urgency.has_untested_work(role);
+        has_untested_work(&key.to) || (self.crash_only.contains(&link.from) && has_untested_work(&key.from))
     }
 
     /// True if another role should get the next fault.

@@ -130,6 +130,17 @@ fn idle_polls_come_after_the_work_of_clients() {
 }
 
 #[test]
+fn push_waits_for_the_writes_of_its_receiver() {
+    let run = Run::play(&sweep("lose-request"), &[], 10, |run, _| {
+        run.send(WORKER.reverse(), "NOTIFY jobs", None);
+        for name in ["POST /a", "POST /b", "POST /c"] {
+            run.send(WORKER, name, Some(false));
+        }
+    });
+    assert_eq!(run.hits.iter().position(|hit| hit.from == "db"), Some(3));
+}
+
+#[test]
 fn rare_write_gets_every_fault_among_common_ones() {
     let run = Run::play(&sweep("requests"), &[], 120, |run, tick| {
         for name in ["POST /a", "POST /b", "GET /c"] {

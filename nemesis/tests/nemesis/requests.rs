@@ -76,7 +76,14 @@ impl Run {
     /// Simulates a message on this link. `is_empty` describes its response, if it has one.
     pub(super) fn send(&mut self, link: Link, name: &str, is_empty: Option<bool>) -> Option<RequestFault> {
         let is_read = name.starts_with("GET") || name.starts_with("SELECT");
-        let access = if is_read { Access::Read } else { Access::Write };
+        let is_push = name.starts_with("NOTIFY");
+        let access = if is_read {
+            Access::Read
+        } else if is_push {
+            Access::Unknown
+        } else {
+            Access::Write
+        };
         self.traps
             .on_request(link, name, access)
             .or_else(|| self.traps.on_response(link, name, is_empty?))?;

@@ -82,6 +82,9 @@ impl Planner {
         if arrival.is_resuming || cause.point != arrival.point || self.provoked.is_some() || !is_ready {
             return None;
         }
+        if self.is_reserved(arrival) {
+            return None;
+        }
         let causes = &mut catalog.rows.get_mut(&wanted)?.causes;
         causes.provocations += 1;
         // Halve this cause's score, so that another cause is tried if the expected request doesn't follow. If

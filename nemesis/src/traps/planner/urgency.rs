@@ -31,7 +31,9 @@ const MAX_FAILED_ATTEMPTS: u64 = 4;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Rank {
     /// Polls, heartbeats and pushes come after the requests that the clients' operations cause.
-    is_idle: bool,
+    pub(super) is_idle: bool,
+    /// A request that only follows faults comes after the regular ones, because it must be provoked.
+    is_reaction: bool,
     pub(super) class: Class,
     /// Losses come first, because they take the least time.
     is_delay: bool,
@@ -45,6 +47,7 @@ impl Rank {
         let is_push = row.access == Access::Unknown && !row.has_response();
         (row.access.may_write() && tries < needed_tries(&key.pattern)).then(|| Rank {
             is_idle: row.is_background || is_push || target.point == Point::EmptyResponse,
+            is_reaction: !row.causes.is_spontaneous,
             class: Class::of(target.fault),
             is_delay: target.fault == RequestFault::DelayRequest,
             may_crash: row.has_crashed_node,
@@ -62,6 +65,8 @@ struct Sender {
     is_crash_only: bool,
     /// The best rank among this role's urgent writes.
     best: Option<Rank>,
+    /// True if one of those writes is regular work, rather than a poll or a reaction to a fault.
+    has_untested_work: bool,
 }
 
 impl Urgency {
@@ -82,6 +87,7 @@ impl Urgency {
             let is_silent = now.since(sender.last_request) > SILENCE;
             sender.work_time += if is_silent { elapsed / SLOWDOWN } else { elapsed };
             sender.best = None;
+            sender.has_untested_work = false;
         }
         for (key, row) in &catalog.rows {
             let Some(sender) = self.0.get_mut(&key.from) else { continue };
@@ -90,6 +96,7 @@ impl Urgency {
                     && sender.awaits(key, row, target)
                 {
                     sender.best = Some(sender.best.map_or(rank, |best| best.min(rank)));
+                    sender.has_untested_work |= !rank.is_idle && !rank.is_reaction;
                 }
             }
         }
@@ -102,6 +109,10 @@ impl Urgency {
 
     pub(super) fn best_of(&self, role: &str) -> Option<Rank> {
         self.0.get(role)?.best
+    }
+
+    pub(super) fn has_untested_work(&self, role: &str) -> bool {
+        self.0.get(role).is_some_and(|sender| sender.has_untested_work)
     }
 
     /// True if a role other than `role` is waiting for a fault of this class.
