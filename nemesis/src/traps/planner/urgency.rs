@@ -29,6 +29,7 @@ const MAX_FAILED_ATTEMPTS: u64 = 4;
 
 /// The position of an untested write in the order of faults. Lower ranks come first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent sort keys")]
 pub(super) struct Rank {
     /// Polls, heartbeats and pushes come after the requests that the clients' operations cause.
     pub(super) is_idle: bool,
