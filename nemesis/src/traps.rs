@@ -7,7 +7,7 @@
 //! immediately.
 //!
 //! Hits come from the due steps of a schedule, or from the [`planner`] of `--nemesis requests`. The
-//! [`catalog`] lists the requests that were seen, except those of a node's [`startup`]. Time only advances
+//! [`catalog`] lists the requests that were seen, except for [`startup`] requests. Time only advances
 //! when the runner calls [`RequestTraps::arm`].
 
 mod catalog;

@@ -1,7 +1,7 @@
 //! Finds the files that a system file or a script refers to.
 //!
 //! The text isn't parsed. Every word that names an existing file counts, and so does every Python module that
-//! is imported, and the files that pytest finds by itself.
+//! is imported, and the files that pytest loads automatically.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,4 @@
-//! Provokes the requests that only occur after a fault, such as those of an error handler or a recovery.
+//! Provokes the requests that only occur after a fault, such as a refund from an error handler.
 //!
 //! The planner remembers which faults preceded such a request, and repeats the likeliest one.
 

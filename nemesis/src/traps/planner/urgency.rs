@@ -17,7 +17,7 @@ use crate::{RequestFault, Time};
 
 /// How long an untested write stays urgent after it last occurred.
 const WAIT: Duration = Duration::from_secs(6);
-/// The same wait for a role that exits on errors. It is longer, because such a role can't get a fault while
+/// Replaces `WAIT` for a role that exits on errors. It is longer, because such a role can't get a fault while
 /// it is still recovering from another.
 const CRASH_ONLY_WAIT: Duration = Duration::from_secs(30);
 /// A role is silent if it has sent no request for this long.

@@ -50,7 +50,7 @@ impl KnownFindings {
             }
         }
 
-        // Try the kills in groups, and only try those of a failing group alone.
+        // Try the kills in groups. If a group fails, try each of its kills alone.
         let try_kills = |steps: &[Step], attempts| {
             self.repeat_until_passed(&rest.repeating_long_enough(steps, record), attempts, name, run)
         };

@@ -1,7 +1,7 @@
 //! Reads the HTTP/2 frames in one direction, and decodes their headers.
 //!
 //! HPACK compresses headers with a table that spans the whole connection. Every header block must therefore
-//! be decoded, including those of streams that aren't followed. Data is passed on as it arrives.
+//! be decoded, even for streams that aren't followed. Data is passed on as it arrives.
 
 use std::mem;
 
