@@ -57,4 +57,4 @@ pub use schedule::random::{RandomFaults, Weights};
 pub use schedule::steering::Favorite;
 pub use schedule::{AppliedFault, End, Happening, Rhythm, Schedule, Start, Step};
 pub use span::{Shift, Span, Wait};
-pub use traps::{Access, Gap, Occasions, RequestCounts, RequestHit, RequestTraps};
+pub use traps::{Access, Gap, Occasions, RequestCounts, RequestHit, RequestTraps, ResponseKind};

@@ -20,13 +20,14 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use self::catalog::{Catalog, Key};
-pub use self::counts::{Access, Gap, Occasions, RequestCounts};
+pub use self::counts::{Access, Gap, Occasions, RequestCounts, ResponseKind};
 use self::counts::{Point, Target};
 use self::planner::{Arrival, Plan, Planner};
+use self::row::Row;
 use self::startup::{Phase, Startups};
 use crate::schedule::moment::{is_http, literal_pattern};
 use crate::{
-    Activity, Faults, Link, Moment, Nemesis, NodeId, Nodes, RequestFault, Roles, Sever, Span, Step, Time,
+    Faults, Link, Moment, Nemesis, NodeId, Nodes, RequestFault, Roles, Sever, Span, Step, Time,
 };
 
 /// The end of the warm-up, during which the planner injects no faults and only learns which requests are
@@ -51,8 +52,7 @@ pub struct RequestHit {
     /// For a lost request or response: whether the connection is reset immediately or stays silent until the
     /// heal.
     pub sever: Option<Sever>,
-    /// True if the fault hits an empty response.
-    pub(crate) is_at_empty: bool,
+    point: Point,
     pub(crate) origin: Origin,
 }
 
@@ -197,13 +197,13 @@ impl RequestTraps {
 
     /// Observes the start of the response to a request that was sent on `link`. If it gets a fault, returns
     /// the ID of a new [`RequestHit`].
-    pub fn on_response(&mut self, link: Link, name: &str, is_empty: bool) -> Option<u64> {
+    pub fn on_response(&mut self, link: Link, name: &str, kind: ResponseKind) -> Option<u64> {
         if !self.is_armed {
             return None;
         }
         let (from, to) = self.role_names(link)?;
         let key = self.catalog.key(from, to, &literal_pattern(name));
-        self.observe(link, name, key, if is_empty { Point::EmptyResponse } else { Point::Response })
+        self.observe(link, name, key, kind.into())
     }
 
     /// Records that a connection on this link, from client to server, has carried data.
@@ -224,7 +224,7 @@ impl RequestTraps {
     pub fn confirm(&mut self, hit: &RequestHit) {
         let key = self.catalog.key(&hit.from, &hit.to, &literal_pattern(&hit.name));
         if let Some(row) = self.catalog.rows.get_mut(&key) {
-            row.count_fault(hit.target());
+            row.count_fault(Target { fault: hit.fault, point: hit.point });
         }
         self.startups.on_fault(hit.link.from);
         self.startups.on_fault(hit.link.to);
@@ -257,12 +257,8 @@ impl RequestTraps {
         let is_resuming = self.startups.has_just_restarted(link.from, self.now);
         let mut arrival =
             Arrival { id: self.next_id, link, key: &key, point, is_resuming, follows_pause: false };
-        let mut may_have_content = self.now < WARM_UP;
         if let Some(row) = self.catalog.rows.get_mut(&key) {
             self.planner.observe(&mut arrival, row, is_exposed);
-            // Many HTTP writes never return content, so don't wait for it.
-            may_have_content &= !(row.access.may_write() && is_http(name));
-            may_have_content |= row.has_content();
         }
         // Skip senders that are down. A dead node wouldn't notice the fault, and a restarting node may
         // legitimately exit on its first error.
@@ -271,7 +267,7 @@ impl RequestTraps {
         }
 
         let id = arrival.id;
-        let fired = self.match_steps(link.from, &key.to, name, point, may_have_content);
+        let fired = self.match_steps(link.from, &key, name, point);
         let (fault, sever, origin) = if let Some(index) = fired {
             (self.steps[&index].fault, self.steps[&index].sever, Origin::Step(index))
         } else if is_exposed && self.startups.is_warm(link.from, self.now) {
@@ -281,7 +277,6 @@ impl RequestTraps {
             return None;
         };
         let Key { from, to, .. } = key;
-        let is_at_empty = point == Point::EmptyResponse;
         self.hits.push(RequestHit {
             id,
             link,
@@ -290,7 +285,7 @@ impl RequestTraps {
             name: name.to_owned(),
             fault,
             sever,
-            is_at_empty,
+            point,
             origin,
         });
         self.next_id += 1;
@@ -299,26 +294,16 @@ impl RequestTraps {
 
     /// Counts a request or response for each step whose pattern matches it. Returns the index of the first
     /// step for which this is the `nth` match.
-    fn match_steps(
-        &mut self,
-        sender: NodeId,
-        peer: &str,
-        name: &str,
-        point: Point,
-        may_have_content: bool,
-    ) -> Option<usize> {
+    fn match_steps(&mut self, sender: NodeId, key: &Key, name: &str, point: Point) -> Option<usize> {
+        let is_skipped = self.may_get_better_response(key, name, point);
         let mut fired = None;
         for (index, trap) in &mut self.steps {
-            // Unless the step asks for an empty response, skip one if this request may also get others. It is
-            // usually a poll that found no jobs.
-            let has_right_content = match point {
-                Point::EmptyResponse => trap.moment.is_empty || !may_have_content,
-                Point::Request | Point::Response => !trap.moment.is_empty,
-            };
+            let has_right_content =
+                if trap.moment.is_empty { point == Point::EmptyResponse } else { !is_skipped };
             let is_match = trap.moment.activity == point.activity()
                 && has_right_content
                 && trap.senders.contains(&sender)
-                && trap.moment.peer.as_deref().is_none_or(|only| only == peer)
+                && trap.moment.peer.as_deref().is_none_or(|only| only == key.to)
                 && trap.moment.matches(name);
             if !is_match {
                 continue;
@@ -335,16 +320,26 @@ impl RequestTraps {
         }
         fired
     }
+
+    /// True for an empty response or an error, if the request may also get a response that is more worth
+    /// hitting. An empty response is usually a poll that found no jobs.
+    fn may_get_better_response(&self, key: &Key, name: &str, point: Point) -> bool {
+        let row = self.catalog.rows.get(key);
+        // Many HTTP writes never return content, so don't wait for it.
+        let is_http_write = row.is_some_and(|row| row.access.may_write() && is_http(name));
+        let is_too_early_to_tell = self.now < WARM_UP && !is_http_write;
+        match point {
+            Point::Request | Point::Response => false,
+            Point::EmptyResponse => is_too_early_to_tell || row.is_some_and(Row::has_content),
+            Point::WriteError => is_too_early_to_tell || row.is_some_and(Row::has_succeeded),
+        }
+    }
 }
 
 impl RequestHit {
-    fn target(&self) -> Target {
-        let point = match self.fault.activity() {
-            Activity::Request => Point::Request,
-            _ if self.is_at_empty => Point::EmptyResponse,
-            _ => Point::Response,
-        };
-        Target { fault: self.fault, point }
+    /// True if the fault hits an empty response.
+    pub(crate) fn is_at_empty(&self) -> bool {
+        self.point == Point::EmptyResponse
     }
 }
 

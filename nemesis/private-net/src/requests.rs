@@ -163,7 +163,7 @@ impl Follower {
             let name = (self.redact)(&event.name);
             let hit = match event.kind {
                 EventKind::Request(access) => self.traps.on_request(id.0, &name, access),
-                EventKind::Response { is_empty } => self.traps.on_response(id.0, &name, is_empty),
+                EventKind::Response(kind) => self.traps.on_response(id.0, &name, kind),
                 // For the traps, a push is a request from the server to the client.
                 EventKind::Message => self.traps.on_request(link, &name, Access::Unknown),
             };

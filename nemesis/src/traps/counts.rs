@@ -6,7 +6,8 @@
 //!
 //! An empty response doesn't prove that a write did nothing. For example, `SET k v NX GET` returns nil when
 //! it succeeds, and a dequeuing `UPDATE` returns no rows when it doesn't. So the empty and the non-empty
-//! responses to a write are separate targets.
+//! responses to a write are separate targets. Its errors are no target, because a fault there doesn't test
+//! what happens after the write has succeeded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -46,16 +47,50 @@ impl Access {
     }
 }
 
+/// What a response says about its request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ResponseKind {
+    /// The response has content.
+    Content,
+    /// The response has no content, such as nil or zero rows. The request may still have had an effect.
+    Empty,
+    /// A request that may write has failed. A read's error, such as HTTP 404, counts as content.
+    WriteError,
+}
+
+impl ResponseKind {
+    /// Returns the kind of a response that isn't an error.
+    pub fn success(is_empty: bool) -> ResponseKind {
+        if is_empty { ResponseKind::Empty } else { ResponseKind::Content }
+    }
+
+    /// Returns the kind of an error response to a request with this access.
+    pub fn error(access: Access) -> ResponseKind {
+        if access.may_write() { ResponseKind::WriteError } else { ResponseKind::Content }
+    }
+}
+
 /// The point in an exchange at which a fault can hit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Point {
     Request,
     Response,
     EmptyResponse,
+    WriteError,
+}
+
+impl From<ResponseKind> for Point {
+    fn from(kind: ResponseKind) -> Point {
+        match kind {
+            ResponseKind::Content => Point::Response,
+            ResponseKind::Empty => Point::EmptyResponse,
+            ResponseKind::WriteError => Point::WriteError,
+        }
+    }
 }
 
 impl Point {
-    const ALL: [Point; 3] = [Point::Request, Point::Response, Point::EmptyResponse];
+    const ALL: [Point; 4] = [Point::Request, Point::Response, Point::EmptyResponse, Point::WriteError];
 
     pub(super) fn activity(self) -> Activity {
         if self == Point::Request { Activity::Request } else { Activity::Response }
@@ -79,6 +114,9 @@ pub struct Occasions {
     pub response: u64,
     /// The seconds with an empty response.
     pub empty_response: u64,
+    /// The seconds in which the write failed.
+    #[serde(default)]
+    pub error: u64,
 }
 
 impl Occasions {
@@ -91,6 +129,7 @@ impl Occasions {
             Point::Request => &mut self.request,
             Point::Response => &mut self.response,
             Point::EmptyResponse => &mut self.empty_response,
+            Point::WriteError => &mut self.error,
         }
     }
 
@@ -111,6 +150,7 @@ impl Occasions {
             Point::Response => self.response > 0,
             // A read that found nothing is usually an idle poll, which tests little.
             Point::EmptyResponse => self.empty_response > 0 && (access.may_write() || self.response == 0),
+            Point::WriteError => false,
         };
         Point::ALL
             .into_iter()

@@ -88,6 +88,10 @@ impl Row {
     }
 
     pub(super) fn has_response(&self) -> bool {
+        self.has_succeeded() || self.occasions.error > 0
+    }
+
+    pub(super) fn has_succeeded(&self) -> bool {
         self.has_content() || self.occasions.empty_response > 0
     }
 
@@ -96,8 +100,11 @@ impl Row {
         self.occasions.response > 0
     }
 
+    /// Counts an injected fault, unless a schedule's step has hit an error, which doesn't test the write.
     pub(super) fn count_fault(&mut self, target: Target) {
-        *self.injected.entry(target).or_default() += 1;
+        if target.point != Point::WriteError {
+            *self.injected.entry(target).or_default() += 1;
+        }
     }
 
     /// Takes back a fault whose consequences were hidden, so that it is tried again.

@@ -258,3 +258,17 @@ fn link_without_requests_is_listed() {
         [("app", "GET /a", 4), ("db", "NOTIFY jobs", 2), ("worker", RequestCounts::PLACEHOLDER, 0)],
     );
 }
+
+#[test]
+fn error_does_not_stand_in_for_an_empty_success() {
+    let mut hits_at_success = 0;
+    let run = Run::play(&sweep("lose-response,kill-at-response"), &[], 30, |run, tick| {
+        if tick % 10 == 0 {
+            hits_at_success += usize::from(run.call("PUT /lock", true).is_some());
+        } else {
+            run.fail("PUT /lock");
+        }
+    });
+    assert_eq!(hits_at_success, run.hits.len());
+    assert_eq!(run.hits.iter().map(pair).unique().count(), 2);
+}

@@ -6,7 +6,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use nemesis::{
     Access, Fault, Faults, Kind, Link, Nemesis, NodeId, Nodes, RequestCounts, RequestFault, RequestHit,
-    RequestTraps, Role, Roles, Schedule, Seen, Sever, Time, Turn, cluster,
+    RequestTraps, ResponseKind, Role, Roles, Schedule, Seen, Sever, Time, Turn, cluster,
 };
 
 pub(super) const LINK: Link = Link { from: NodeId(2), to: NodeId(3) };
@@ -75,6 +75,15 @@ impl Run {
 
     /// Simulates a message on this link. `is_empty` describes its response, if it has one.
     pub(super) fn send(&mut self, link: Link, name: &str, is_empty: Option<bool>) -> Option<RequestFault> {
+        self.exchange(link, name, is_empty.map(ResponseKind::success))
+    }
+
+    /// Simulates a write that fails.
+    pub(super) fn fail(&mut self, name: &str) -> Option<RequestFault> {
+        self.exchange(LINK, name, Some(ResponseKind::WriteError))
+    }
+
+    fn exchange(&mut self, link: Link, name: &str, response: Option<ResponseKind>) -> Option<RequestFault> {
         let is_read = name.starts_with("GET") || name.starts_with("SELECT");
         let is_push = name.starts_with("NOTIFY");
         let access = if is_read {
@@ -86,7 +95,7 @@ impl Run {
         };
         self.traps
             .on_request(link, name, access)
-            .or_else(|| self.traps.on_response(link, name, is_empty?))?;
+            .or_else(|| self.traps.on_response(link, name, response?))?;
         let hit = self.traps.take_hits().remove(0);
         let Some(fault) = self.nemesis.begin_at_request(&hit, self.now, &Seen::default()) else {
             self.traps.on_release(hit.id);
@@ -269,5 +278,21 @@ fn steps_that_cannot_fire_are_rejected() {
         let text = format!("[[step]]\nfault = '{fault}'\nnodes = '{nodes}'\non = {{ {on} }}");
         let error = Schedule::parse(&text, &roles()).unwrap_err();
         assert!(error.problem.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn step_hits_an_error_only_if_its_request_never_succeeds() {
+    let schedule = step("at = '1s'\nfault = 'lose-response'\non.response = 'POST /pay'");
+    for has_success in [false, true] {
+        let mut has_hit_error = false;
+        let run = Run::play(&Faults::from(schedule.clone()), &[], 5, |run, _| {
+            has_hit_error |= run.fail("POST /pay").is_some();
+            if has_success {
+                run.call("POST /pay", true);
+            }
+        });
+        assert_eq!(run.hits.len(), 1);
+        assert_eq!(has_hit_error, !has_success);
     }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use nemesis::Access;
+use nemesis::{Access, ResponseKind};
 
 use super::stream::{ParseError, Parser, Reader, bytes_at, enqueue, require, take};
 use super::{Event, values};
@@ -158,7 +158,7 @@ impl Amqp {
         self.pending.retain(|pending| {
             let is_finished = pending.channel == method.channel && tags.contains(&pending.tag);
             if is_finished {
-                events.push(Event::response(pending.name.clone(), method.id == BASIC_GET_EMPTY));
+                events.push(Event::response(pending.name.clone(), ResponseKind::success(method.id == BASIC_GET_EMPTY)));
             }
             !is_finished
         });

@@ -24,7 +24,7 @@ mod values;
 use std::mem;
 use std::time::Duration;
 
-use nemesis::Access;
+use nemesis::{Access, ResponseKind};
 
 pub(crate) use self::http::Endpoints;
 use self::opaque::Opaque;
@@ -50,11 +50,7 @@ pub(crate) struct Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EventKind {
     Request(Access),
-    /// An empty response has no content, such as nil or zero rows. The request may still have had an effect.
-    /// A write's error is empty too, so that a fault there doesn't count as a fault at its success.
-    Response {
-        is_empty: bool,
-    },
+    Response(ResponseKind),
     /// A message from either side that may get no response, such as a publish or a notification.
     Message,
 }
@@ -64,8 +60,8 @@ impl Event {
         Event { name, kind: EventKind::Request(access) }
     }
 
-    fn response(name: String, is_empty: bool) -> Event {
-        Event { name, kind: EventKind::Response { is_empty } }
+    fn response(name: String, kind: ResponseKind) -> Event {
+        Event { name, kind: EventKind::Response(kind) }
     }
 
     fn message(name: String) -> Event {

@@ -8,6 +8,8 @@
 
 use std::collections::VecDeque;
 
+use nemesis::ResponseKind;
+
 use super::sql::Dialect;
 use super::statement::{Prepared, Request, Session, Statement, Text};
 use super::stream::{MAX_PREFIX, ParseError, Parser, Reader, bytes_at, enqueue, require, take};
@@ -112,7 +114,7 @@ impl Parser for Mysql {
                     && ends_rows
                     && let Some(response) = events.last_mut()
                 {
-                    response.kind = EventKind::Response { is_empty: true };
+                    response.kind = EventKind::Response(ResponseKind::Empty);
                 }
                 packets_before_rows = count.checked_sub(1);
             }

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use nemesis::ResponseKind;
+
 use super::{Event, UNNAMED};
 
 /// Data that follows the start of a message within this time is part of that message.
@@ -45,7 +47,7 @@ impl Opaque {
         match self {
             Opaque::Request(_) => {
                 *self = Opaque::after_response(now);
-                Some(Event::response(UNNAMED.to_owned(), false))
+                Some(Event::response(UNNAMED.to_owned(), ResponseKind::Content))
             }
             Opaque::Response { start, last_data }
                 if now < *last_data + RESPONSE_SILENCE && now < *start + MAX_RESPONSE_TIME =>

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::mem;
 
-use nemesis::Access;
+use nemesis::{Access, ResponseKind};
 
 use super::stream::{ParseError, Parser, Reader, decimal, enqueue, require};
 use super::{Event, values};
@@ -105,9 +105,12 @@ impl Redis {
         let Some((name, access)) = self.pending.pop_front().ok_or(ParseError)? else { return Ok(()) };
         // A write that finds nothing to do often returns 0, as in `SETNX` or `ZREM`.
         let is_zero = element.kind == b':' && element.text == "0";
-        let is_error = matches!(element.kind, b'-' | b'!');
-        let is_empty = element.is_empty || (access != Access::Read && (is_zero || is_error));
-        events.push(Event::response(name, element.is_root && is_empty));
+        let kind = match element.kind {
+            _ if !element.is_root => ResponseKind::Content,
+            b'-' | b'!' => ResponseKind::error(access),
+            _ => ResponseKind::success(element.is_empty || (is_zero && access.may_write())),
+        };
+        events.push(Event::response(name, kind));
         Ok(())
     }
 

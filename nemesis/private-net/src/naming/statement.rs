@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::mem;
 
-use nemesis::Access;
+use nemesis::{Access, ResponseKind};
 
 use super::sql::{self, Dialect, Token};
 use super::{Event, UNNAMED};
@@ -188,7 +188,7 @@ impl Session {
         } else if request.access != Access::Read {
             self.has_changes |= !is_empty;
         }
-        Event::response(request.name, is_empty)
+        Event::response(request.name, ResponseKind::success(is_empty))
     }
 
     /// Records that the server has reported that no transaction is open.
@@ -206,7 +206,7 @@ impl Request {
     }
 
     pub(super) fn into_error(self) -> Event {
-        Event::response(self.name, self.access != Access::Read)
+        Event::response(self.name, ResponseKind::error(self.access))
     }
 
     pub(super) fn event(&self) -> Event {

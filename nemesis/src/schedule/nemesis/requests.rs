@@ -118,7 +118,7 @@ impl Nemesis {
             nth: 1,
             node: None,
             peer: Some(hit.to.clone()),
-            is_empty: hit.is_at_empty,
+            is_empty: hit.is_at_empty(),
             max_wait: None,
         });
         let index = self.steps.len();

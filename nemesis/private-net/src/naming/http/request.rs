@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use nemesis::Access;
+use nemesis::{Access, ResponseKind};
 
 use super::json;
 use super::operation::{self, Operation};
@@ -176,9 +176,12 @@ impl Response {
         if let Some(stream) = &mut self.event_stream {
             stream.request_name = request.name();
         }
-        let is_failed_write = self.status >= 400 && request.access() != Access::Read;
-        let is_empty = matches!(self.status, 204 | 304) || is_failed_write;
-        Event::response(request.name(), is_empty)
+        let kind = match self.status {
+            204 | 304 => ResponseKind::Empty,
+            400.. => ResponseKind::error(request.access()),
+            _ => ResponseKind::Content,
+        };
+        Event::response(request.name(), kind)
     }
 
     pub(super) fn on_data(&mut self, mut data: &[u8], events: &mut Vec<Event>) {

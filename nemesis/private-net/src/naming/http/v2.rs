@@ -9,7 +9,7 @@ mod frames;
 use std::collections::BTreeMap;
 use std::mem;
 
-use nemesis::Access;
+use nemesis::{Access, ResponseKind};
 
 use self::frames::{Frames, Header, Piece};
 use super::request::{Endpoints, Request, Response, streamed_message};
@@ -43,6 +43,7 @@ enum Stream {
 #[derive(Debug, Default)]
 struct Call {
     name: String,
+    access: Access,
     client: GrpcMessages,
     server: GrpcMessages,
     has_first_message: bool,
@@ -87,7 +88,7 @@ impl Parser for Http2 {
                 (Piece::Data(data), Some(Stream::Grpc(call))) => call.server_sent(data, events),
                 // A call that fails has only a status, and no message.
                 (Piece::EndOfStream, Some(Stream::Grpc(call))) if call.awaits_response => {
-                    events.push(Event::response(mem::take(&mut call.name), true));
+                    events.push(Event::response(mem::take(&mut call.name), ResponseKind::error(call.access)));
                     self.streams.remove(&id);
                 }
                 (Piece::EndOfStream | Piece::Reset, _) => _ = self.streams.remove(&id),
@@ -133,8 +134,9 @@ impl Http2 {
         let stream = if is_grpc {
             let name = values::limit_length(format!("POST {path}"));
             let is_read = path.starts_with("/grpc.health.") || path.starts_with("/grpc.reflection.");
-            events.push(Event::request(name.clone(), if is_read { Access::Read } else { Access::Unknown }));
-            Stream::Grpc(Call { name, awaits_response: true, ..Call::default() })
+            let access = if is_read { Access::Read } else { Access::Unknown };
+            events.push(Event::request(name.clone(), access));
+            Stream::Grpc(Call { name, access, awaits_response: true, ..Call::default() })
         } else {
             let mut request = Request::new(header(":method"), path, &self.endpoints)?;
             for (name, value) in headers {
@@ -163,7 +165,7 @@ impl Call {
     fn server_sent(&mut self, mut data: &[u8], events: &mut Vec<Event>) {
         while let Some(length) = self.server.next_length(&mut data) {
             events.push(if mem::take(&mut self.awaits_response) {
-                Event::response(self.name.clone(), length == 0)
+                Event::response(self.name.clone(), ResponseKind::success(length == 0))
             } else {
                 streamed_message(&self.name)
             });

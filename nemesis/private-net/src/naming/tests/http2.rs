@@ -3,7 +3,7 @@
 use nemesis::Access::{Read, Unknown};
 use shiguredo_http2::{HeaderField, HpackEncoder};
 
-use super::{Turn, assert_bounded, check, client, empty_response, play, push, server};
+use super::{Turn, assert_bounded, check, client, empty_response, play, push, server, write_error};
 use crate::naming::UNNAMED;
 
 const DATA: u8 = 0;
@@ -56,7 +56,7 @@ fn grpc_calls_share_the_hpack_table_and_can_finish_in_any_order() {
         client(frame(DATA, END_STREAM, 1, b"\0\0\0\0\x06secret"), &[]),
         client(frame(HEADERS, END_HEADERS, 3, second), &[CREATE]),
         server(frame(HEADERS, END_HEADERS, 1, STATUS_200), &[]),
-        empty_response(frame(HEADERS, END_HEADERS | END_STREAM, 3, STATUS_200), &[CREATE]),
+        write_error(frame(HEADERS, END_HEADERS | END_STREAM, 3, STATUS_200), &[CREATE]),
         server(frame(DATA, 0, 1, b"\0\0\0\0\x02ok"), &[CREATE]),
         server(frame(HEADERS, END_HEADERS | END_STREAM, 1, STATUS_200), &[]),
     ]);

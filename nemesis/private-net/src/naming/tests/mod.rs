@@ -10,6 +10,7 @@ mod removal;
 
 use std::time::Duration;
 
+use nemesis::ResponseKind;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
@@ -32,11 +33,15 @@ fn client(bytes: impl Into<Vec<u8>>, names: &[&'static str]) -> Turn {
 }
 
 fn server(bytes: impl Into<Vec<u8>>, names: &[&'static str]) -> Turn {
-    Turn { from_client: false, kind: Some(EventKind::Response { is_empty: false }), ..client(bytes, names) }
+    Turn { from_client: false, kind: Some(EventKind::Response(ResponseKind::Content)), ..client(bytes, names) }
 }
 
 fn empty_response(bytes: impl Into<Vec<u8>>, names: &[&'static str]) -> Turn {
-    Turn { kind: Some(EventKind::Response { is_empty: true }), ..server(bytes, names) }
+    Turn { kind: Some(EventKind::Response(ResponseKind::Empty)), ..server(bytes, names) }
+}
+
+fn write_error(bytes: impl Into<Vec<u8>>, names: &[&'static str]) -> Turn {
+    Turn { kind: Some(EventKind::Response(ResponseKind::WriteError)), ..server(bytes, names) }
 }
 
 fn push(bytes: impl Into<Vec<u8>>, names: &[&'static str]) -> Turn {

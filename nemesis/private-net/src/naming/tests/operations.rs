@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nemesis::Access::{Read, Unknown, Write};
 
-use super::{assert_bounded, check, client, empty_response, names, play};
+use super::{assert_bounded, check, client, names, play, write_error};
 use crate::naming::{Conversation, Endpoints};
 
 const CHUNKED: &str = "POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
@@ -96,7 +96,7 @@ fn chunked_request_is_reported_once_its_json_is_complete() {
         client(format!("{CHUNKED}c\r\n{{\"params\":{{}}\r\n"), &[]),
         client("10\r\n,\"method\":\"pay\"}\r\n", &["POST / (pay)"]),
         client("0\r\n\r\n", &[]),
-        empty_response("HTTP/1.1 503 Busy\r\nContent-Length: 2\r\n\r\n{}", &["POST / (pay)"]),
+        write_error("HTTP/1.1 503 Busy\r\nContent-Length: 2\r\n\r\n{}", &["POST / (pay)"]),
     ]);
 }
 

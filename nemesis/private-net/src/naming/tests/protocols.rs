@@ -1,6 +1,6 @@
 //! Tests request naming with HTTP, PostgreSQL, MySQL and Redis conversations.
 
-use super::{Turn, assert_bounded, check, client, empty_response, play, server};
+use super::{Turn, assert_bounded, check, client, empty_response, play, server, write_error};
 use crate::naming::UNNAMED;
 
 const INSERT: &str = "INSERT INTO t VALUES (?)";
@@ -102,7 +102,7 @@ fn postgres_commit_is_named_after_the_last_write() {
         client(postgres(&["Qcommit\0"]), &[COMMIT]),
         server(postgres(&["CCOMMIT\0", "ZI"]), &[COMMIT]),
         client(postgres(&["CSs\0", "B\0s\0", "E\0", "S"]), &[UNNAMED]),
-        empty_response(postgres(&["Eno such statement\0"]), &[UNNAMED]),
+        write_error(postgres(&["Eno such statement\0"]), &[UNNAMED]),
         server(postgres(&["ZI"]), &[]),
     ]);
 }
@@ -160,7 +160,7 @@ fn mysql_follows_prepared_statements_and_pipelines() {
         client(mysql(0, &[b"\x17\x07\0\0\0secret"]), &[INSERT]),
         server(mysql_ok(1), &[INSERT]),
         client(mysql(0, &[b"\x17\x07\0\0\0"]), &[INSERT]),
-        empty_response(mysql(1, &[b"\xffduplicate"]), &[INSERT]),
+        write_error(mysql(1, &[b"\xffduplicate"]), &[INSERT]),
         client(mysql(0, &[b"\x19\x07\0\0\0"]), &[]),
         client(mysql(0, &[b"\x03\x01\x01\0\x01\xfe\0\x02id\x06secretSELECT a FROM t"]), &[SELECT]),
         empty_response(mysql(1, &[b"\x01", b"\x03def", b"\xfe\0\0\x02\0\0\0"]), &[SELECT]),
@@ -204,7 +204,7 @@ fn redis_names_commands_transactions_and_script_actions() {
         server("*1\r\n$3\r\njob\r\n", &["EVALSHA jobs fetch"]),
         empty_response(":0\r\n", &["EVALSHA jobs ack"]),
         client(redis(&["INCR count"]), &["INCR count"]),
-        empty_response("-READONLY\r\n", &["INCR count"]),
+        write_error("-READONLY\r\n", &["INCR count"]),
     ]);
 }
 
