@@ -26,9 +26,7 @@ use self::planner::{Arrival, Plan, Planner};
 use self::row::Row;
 use self::startup::{Phase, Startups};
 use crate::schedule::moment::{is_http, literal_pattern};
-use crate::{
-    Faults, Link, Moment, Nemesis, NodeId, Nodes, RequestFault, Roles, Sever, Span, Step, Time,
-};
+use crate::{Faults, Link, Moment, Nemesis, NodeId, Nodes, RequestFault, Roles, Sever, Span, Step, Time};
 
 /// The end of the warm-up, during which the planner injects no faults and only learns which requests are
 /// common and which are polls. A node that starts late gets the same time.
@@ -79,6 +77,8 @@ pub struct RequestTraps {
     /// The nodes that are dead, paused or restarting.
     down: Nodes,
     startups: Startups,
+    /// The workers whose requests are still counted after the faults have ended.
+    catching_up: Nodes,
 }
 
 #[derive(Debug)]
@@ -111,6 +111,7 @@ impl RequestTraps {
             is_armed: false,
             down: Nodes::new(),
             startups: Startups::default(),
+            catching_up: Nodes::new(),
         }
     }
 
@@ -163,6 +164,13 @@ impl RequestTraps {
         self.is_armed = false;
     }
 
+    /// Ends the faults, but keeps counting the requests of these workers. A worker that was down for most of
+    /// the run shows its writes only when it catches up.
+    pub fn count_backlog_of(&mut self, workers: Nodes) {
+        self.is_armed = false;
+        self.catching_up = workers;
+    }
+
     /// Observes a request. If it gets a fault, returns the ID of a new [`RequestHit`], and the caller must
     /// hold the connection.
     ///
@@ -170,11 +178,13 @@ impl RequestTraps {
     pub fn on_request(&mut self, link: Link, name: &str, access: Access) -> Option<u64> {
         let (from, to) = self.role_names(link)?;
         let mut key = self.catalog.key(from, to, &literal_pattern(name));
-        let phase = self.startups.observe(link.from, &key, self.now, self.is_armed, &self.catalog);
+        let is_backlog = self.catching_up.contains(&link.from);
+        let has_load = self.is_armed || is_backlog;
+        let phase = self.startups.observe(link.from, &key, self.now, has_load, &self.catalog);
         if phase == Phase::UnnoticedRestart {
             self.planner.on_crash(link.from, &mut self.catalog);
         }
-        if !self.is_armed {
+        if !has_load {
             return None;
         }
 
@@ -185,6 +195,7 @@ impl RequestTraps {
         }
         if let Some(row) = self.catalog.rows.get_mut(&key) {
             row.count_request(access, phase == Phase::Work { is_background: true });
+            row.backlog += u64::from(is_backlog);
             row.causes.is_spontaneous |= !self.startups.is_warm(link.from, self.now);
             // Provoking a request is pointless if its sender isn't ready for faults yet.
             if !self.down.contains(&link.from) {
@@ -198,7 +209,7 @@ impl RequestTraps {
     /// Observes the start of the response to a request that was sent on `link`. If it gets a fault, returns
     /// the ID of a new [`RequestHit`].
     pub fn on_response(&mut self, link: Link, name: &str, kind: ResponseKind) -> Option<u64> {
-        if !self.is_armed {
+        if !self.is_armed && !self.catching_up.contains(&link.from) {
             return None;
         }
         let (from, to) = self.role_names(link)?;
@@ -253,16 +264,16 @@ impl RequestTraps {
 
     /// Counts a request or response, and decides whether it gets a fault.
     fn observe(&mut self, link: Link, name: &str, key: Key, point: Point) -> Option<u64> {
-        let is_exposed = !self.down.contains(&link.from) && !self.down.contains(&link.to);
+        // A dead sender wouldn't notice a fault, and a restarting one may legitimately exit on its first error.
+        let is_spared = !self.is_armed || self.down.contains(&link.from);
+        let is_exposed = !is_spared && !self.down.contains(&link.to);
         let is_resuming = self.startups.has_just_restarted(link.from, self.now);
         let mut arrival =
             Arrival { id: self.next_id, link, key: &key, point, is_resuming, follows_pause: false };
         if let Some(row) = self.catalog.rows.get_mut(&key) {
             self.planner.observe(&mut arrival, row, is_exposed);
         }
-        // Skip senders that are down. A dead node wouldn't notice the fault, and a restarting node may
-        // legitimately exit on its first error.
-        if self.down.contains(&link.from) {
+        if is_spared {
             return None;
         }
 
@@ -277,17 +288,7 @@ impl RequestTraps {
             return None;
         };
         let Key { from, to, .. } = key;
-        self.hits.push(RequestHit {
-            id,
-            link,
-            from,
-            to,
-            name: name.to_owned(),
-            fault,
-            sever,
-            point,
-            origin,
-        });
+        self.hits.push(RequestHit { id, link, from, to, name: name.to_owned(), fault, sever, point, origin });
         self.next_id += 1;
         Some(id)
     }

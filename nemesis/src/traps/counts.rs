@@ -17,10 +17,10 @@ use serde::{Deserialize, Serialize};
 use crate::{Activity, RequestFault};
 
 /// A request or response that occurred in fewer seconds than this is too rare to be required.
-const MIN_OCCASIONS: u64 = 5;
+pub(super) const MIN_OCCASIONS: u64 = 5;
 /// A request that was sent this many times needs only two occasions. It isn't rare: either the run was short,
 /// or the sender was down for most of it.
-const MANY: u64 = 20;
+pub(super) const MANY: u64 = 20;
 /// The number of faults of each kind that unnamed traffic needs, because it mixes many different requests.
 const UNNAMED_TRIES: u64 = 8;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::counts::{Access, Occasions, Point, RequestCounts, Target};
+use super::counts::{Access, MANY, MIN_OCCASIONS, Occasions, Point, RequestCounts, Target};
 use super::planner::Causes;
 use crate::{RequestFault, Time};
 
@@ -13,6 +13,8 @@ const OCCASION: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) seen: u64,
+    /// How many of those requests a worker sent after the faults had ended.
+    pub(super) backlog: u64,
     pub(super) access: Access,
     pub(super) is_background: bool,
     /// True if a fault at this request has made a node exit.
@@ -42,6 +44,7 @@ impl Row {
     pub(super) fn new(wanted: Vec<RequestFault>, earlier: RequestCounts) -> Row {
         Row {
             seen: 0,
+            backlog: 0,
             access: Access::Read,
             is_background: false,
             has_crashed_node: false,
@@ -122,6 +125,7 @@ impl Row {
 
     pub(super) fn absorb(&mut self, other: Row) {
         self.seen += other.seen;
+        self.backlog += other.backlog;
         self.access = self.access.max(other.access);
         self.is_background |= other.is_background;
         self.occasions.add(other.occasions);
@@ -131,9 +135,27 @@ impl Row {
         }
     }
 
+    /// Returns the occasions, including those that a worker has missed because it was down.
+    ///
+    /// A worker that restarts slowly may do most of its work in one burst after the faults. Those requests
+    /// aren't rare: a fault could have hit them if the worker had kept up.
+    fn occasions_with_backlog(&self) -> Occasions {
+        let mut occasions = self.occasions;
+        if self.backlog >= MANY && 2 * self.backlog > self.seen {
+            let usual_response = if self.has_content() { Point::Response } else { Point::EmptyResponse };
+            for point in [Point::Request, usual_response] {
+                if occasions.at(point) > 0 {
+                    *occasions.at_mut(point) = occasions.at(point).max(MIN_OCCASIONS);
+                }
+            }
+        }
+        occasions
+    }
+
     /// Returns this run's counts, without the roles and the name.
     pub(super) fn counts(&self) -> RequestCounts {
-        let Row { seen, access, is_background, occasions, .. } = *self;
+        let Row { seen, access, is_background, .. } = *self;
+        let occasions = self.occasions_with_backlog();
         let mut counts = RequestCounts { seen, access, is_background, occasions, ..RequestCounts::default() };
         for fault in &self.wanted {
             counts.request(*fault);

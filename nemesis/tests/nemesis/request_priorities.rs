@@ -272,3 +272,24 @@ fn error_does_not_stand_in_for_an_empty_success() {
     assert_eq!(hits_at_success, run.hits.len());
     assert_eq!(run.hits.iter().map(pair).unique().count(), 2);
 }
+
+#[test]
+fn write_of_a_worker_that_only_catches_up_after_the_faults_is_required() {
+    // The first fault makes the worker exit before it has run a job, and it isn't back in time.
+    let mut is_down = false;
+    let mut run = Run::play(&sweep("lose-response"), &[], 30, |run, _| {
+        if !is_down && run.send(WORKER, "GET /next", Some(false)).is_some() {
+            is_down = true;
+            run.traps.on_exit(WORKER.from);
+        }
+    });
+    assert_eq!(required_gaps(&run), [""; 0]);
+
+    run.traps.count_backlog_of([WORKER.from].into());
+    run.send(WORKER, "POST /requeue", Some(false));
+    for _ in 0..50 {
+        assert_eq!(run.send(WORKER, "POST /receipts", Some(false)), None);
+        run.call("POST /final-read", false);
+    }
+    assert_eq!(required_gaps(&run), ["lose-response at POST /receipts"]);
+}

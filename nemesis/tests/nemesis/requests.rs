@@ -286,7 +286,7 @@ fn step_hits_an_error_only_if_its_request_never_succeeds() {
     let schedule = step("at = '1s'\nfault = 'lose-response'\non.response = 'POST /pay'");
     for has_success in [false, true] {
         let mut has_hit_error = false;
-        let run = Run::play(&Faults::from(schedule.clone()), &[], 5, |run, _| {
+        let run = Run::play(&schedule.clone().into(), &[], 5, |run, _| {
             has_hit_error |= run.fail("POST /pay").is_some();
             if has_success {
                 run.call("POST /pay", true);

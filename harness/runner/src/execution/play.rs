@@ -340,7 +340,7 @@ impl Player {
         for step in moments.never_triggered() {
             played.note_missed_moment(&self.nemesis.aim_of_step(step));
         }
-        self.disarm_requests()?;
+        self.end_request_faults()?;
         self.note_missed_requests(played);
         played.missed_moments.extend(moments.missed());
         self.skip_waiting_steps(played);

@@ -158,7 +158,10 @@ impl Amqp {
         self.pending.retain(|pending| {
             let is_finished = pending.channel == method.channel && tags.contains(&pending.tag);
             if is_finished {
-                events.push(Event::response(pending.name.clone(), ResponseKind::success(method.id == BASIC_GET_EMPTY)));
+                events.push(Event::response(
+                    pending.name.clone(),
+                    ResponseKind::success(method.id == BASIC_GET_EMPTY),
+                ));
             }
             !is_finished
         });

@@ -542,6 +542,7 @@ impl Run {
         } else {
             self.finish(&mut cluster, &mut drive, recorder, outlive_all_nodes).await?;
         }
+        self.state.played.requests.collect_table(&cluster);
         Ok(cluster)
     }
 

@@ -16,6 +16,7 @@ use serde_json::json;
 use tokio::runtime::Handle;
 
 use super::{ActiveFault, Played, Player, ends_nodes};
+use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::execution::doubt::{Doubt, Reason};
 
@@ -70,6 +71,18 @@ impl RequestFaults {
             }
         };
         Some(Reason::StepNeverFired.because(sentence))
+    }
+
+    /// Collects the table of requests, once the workers have had time to catch up.
+    pub(crate) fn collect_table(&mut self, cluster: &Cluster) {
+        let mut rows = cluster.with_traps(|traps| traps.counts()).unwrap_or_default();
+        // Redact the request names again. A token may have appeared in a request before the harness learned
+        // that it is a secret.
+        for row in &mut rows {
+            row.name = cluster.layout.secrets.concealed_name(&row.name);
+        }
+        self.table.merge(&rows);
+        self.overflows = cluster.with_traps(|traps| traps.overflows()).unwrap_or_default();
     }
 
     pub(crate) fn add_to(&self, coverage: &mut Coverage) {
@@ -139,24 +152,22 @@ impl Player {
         Ok(())
     }
 
-    /// Resets the connections that an error or an interruption has left held, and collects the table of
-    /// requests.
+    /// Stops intercepting requests for the rest of the run.
+    pub(super) fn end_request_faults(&self) -> Result<(), Error> {
+        // Other nodes may serve the final ops, whose requests no fault can hit.
+        let workers = self.cluster.layout.without_port.clone();
+        self.cluster.with_traps(|traps| traps.count_backlog_of(workers));
+        self.disarm_requests()
+    }
+
+    /// Resets the connections that an error or an interruption has left held.
     pub(super) fn finish_requests(&self, played: &mut Played) -> Result<(), Error> {
-        self.disarm_requests()?;
-        let Some((mut rows, overflows)) =
-            self.cluster.with_traps(|traps| (traps.counts(), traps.overflows()))
-        else {
+        if !played.requests.is_enabled {
             return Ok(());
-        };
+        }
+        self.disarm_requests()?;
         self.cluster.reset_held_connections()?;
         played.requests.excerpts = self.cluster.take_excerpts();
-        // Redact the request names again. A token may have appeared in a request before the harness learned
-        // that it is a secret.
-        for row in &mut rows {
-            row.name = self.cluster.layout.secrets.concealed_name(&row.name);
-        }
-        played.requests.table.merge(&rows);
-        played.requests.overflows = overflows;
         self.save_schedule()
     }
 

@@ -33,7 +33,11 @@ fn client(bytes: impl Into<Vec<u8>>, names: &[&'static str]) -> Turn {
 }
 
 fn server(bytes: impl Into<Vec<u8>>, names: &[&'static str]) -> Turn {
-    Turn { from_client: false, kind: Some(EventKind::Response(ResponseKind::Content)), ..client(bytes, names) }
+    Turn {
+        from_client: false,
+        kind: Some(EventKind::Response(ResponseKind::Content)),
+        ..client(bytes, names)
+    }
 }
 
 fn empty_response(bytes: impl Into<Vec<u8>>, names: &[&'static str]) -> Turn {
