@@ -163,6 +163,9 @@ async def step_down() -> None:
     await call_api(await connect(), "LEADER.STEPDOWN")
 
 
+# An application that imports this system creates its own streams.
+if WORKLOAD == "application" and sys.argv[1:] == ["setup"]:
+    sys.exit()
 if WORKLOAD not in ("queue", "topic", "register"):
     sys.exit("this client supports the workloads queue, topic and register")
 if sys.argv[1:] == ["setup"]:

@@ -55,6 +55,9 @@ class Client:
         return Answer(confirmed=False)  # AMQP 0-9-1 does not answer an ack
 
 
+# An application that imports this system creates its own queues.
+if os.environ["HARNESS_WORKLOAD"] == "application" and sys.argv[1:] == ["setup"]:
+    sys.exit()
 if os.environ["HARNESS_WORKLOAD"] != "queue":
     sys.exit("this client supports only the workload queue")
 if sys.argv[1:] == ["setup"]:

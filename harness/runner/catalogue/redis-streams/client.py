@@ -70,7 +70,8 @@ def has_failed(_: str, error: Exception) -> bool:
     return is_unconnected or isinstance(error, (redis.ReadOnlyError, redis.BusyLoadingError))
 
 
-if os.environ["HARNESS_WORKLOAD"] not in ("queue", "topic"):
+# An application that imports this system needs only the commands `setup` and `agree`.
+if os.environ["HARNESS_WORKLOAD"] not in ("queue", "topic", "application"):
     sys.exit("this client supports the workloads queue and topic")
 if sys.argv[1:] == ["setup"]:
     Client().server.xgroup_create(QUEUE, GROUP, mkstream=True)
