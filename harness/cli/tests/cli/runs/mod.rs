@@ -24,6 +24,7 @@ mod bench_cache;
 mod brokers;
 mod cache;
 mod cleanup;
+mod command_ops;
 mod conformance;
 mod containers;
 mod course;

@@ -2,6 +2,7 @@
 //! namespaces.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
@@ -25,6 +26,21 @@ fn command_in(wrapper: &str, dir: &TempDir, flags: &str) -> Command {
 fn redis(script: &str) -> TempDir {
     let file = format!("protocol = 'redis'\nnetwork = 'private'\nstart = ['sh', '-c', 'cd /tmp; {script}']");
     test_dir(&[("system.toml", &file)])
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn cache_server_accepts_other_hosts_of_the_private_network() {
+    if !has_namespaces() {
+        return;
+    }
+    let dir = test_dir(&[]);
+    let server = dir.path().join("cache-server");
+    symlink(env!("CARGO_BIN_EXE_harness"), &server).unwrap();
+    let start = format!("['{}', '--bind', '{{host}}', '--port', '{{port}}']", server.display());
+    let file = format!("protocol = 'redis'\nnetwork = 'private'\nnodes = 1\nstart = {start}");
+    fs::write(dir.path().join("system.toml"), file).unwrap();
+    decided(&dir, "--system system.toml --nemesis none --time-limit 2").assert_verdict("valid");
 }
 
 #[test]
