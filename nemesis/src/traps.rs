@@ -159,16 +159,22 @@ impl RequestTraps {
         self.planner.on_crash(node, &mut self.catalog);
     }
 
-    /// Ignores all traffic until the next call of [`arm`](RequestTraps::arm).
+    /// Injects no faults until the next call of [`arm`](RequestTraps::arm).
     pub fn disarm(&mut self) {
         self.is_armed = false;
     }
 
-    /// Ends the faults, but keeps counting the requests of these workers. A worker that was down for most of
-    /// the run shows its writes only when it catches up.
-    pub fn count_backlog_of(&mut self, workers: Nodes) {
+    /// Ends the faults, but keeps counting the requests of the workers that are down or have just restarted.
+    /// A worker that was down for most of the run shows its writes only when it catches up.
+    pub fn count_backlog_of(&mut self, workers: &Nodes) {
         self.is_armed = false;
-        self.catching_up = workers;
+        for worker in workers.iter().copied() {
+            if self.startups.may_be_starting(worker, self.now) {
+                self.catching_up.insert(worker);
+                // Exits are no longer reported, so expect another startup.
+                self.startups.on_exit(worker);
+            }
+        }
     }
 
     /// Observes a request. If it gets a fault, returns the ID of a new [`RequestHit`], and the caller must
@@ -178,8 +184,7 @@ impl RequestTraps {
     pub fn on_request(&mut self, link: Link, name: &str, access: Access) -> Option<u64> {
         let (from, to) = self.role_names(link)?;
         let mut key = self.catalog.key(from, to, &literal_pattern(name));
-        let is_backlog = self.catching_up.contains(&link.from);
-        let has_load = self.is_armed || is_backlog;
+        let has_load = self.has_load(link.from);
         let phase = self.startups.observe(link.from, &key, self.now, has_load, &self.catalog);
         if phase == Phase::UnnoticedRestart {
             self.planner.on_crash(link.from, &mut self.catalog);
@@ -195,7 +200,6 @@ impl RequestTraps {
         }
         if let Some(row) = self.catalog.rows.get_mut(&key) {
             row.count_request(access, phase == Phase::Work { is_background: true });
-            row.backlog += u64::from(is_backlog);
             row.causes.is_spontaneous |= !self.startups.is_warm(link.from, self.now);
             // Provoking a request is pointless if its sender isn't ready for faults yet.
             if !self.down.contains(&link.from) {
@@ -209,7 +213,7 @@ impl RequestTraps {
     /// Observes the start of the response to a request that was sent on `link`. If it gets a fault, returns
     /// the ID of a new [`RequestHit`].
     pub fn on_response(&mut self, link: Link, name: &str, kind: ResponseKind) -> Option<u64> {
-        if !self.is_armed && !self.catching_up.contains(&link.from) {
+        if !self.has_load(link.from) {
             return None;
         }
         let (from, to) = self.role_names(link)?;
@@ -257,6 +261,11 @@ impl RequestTraps {
         self.catalog.overflows.iter().cloned().collect()
     }
 
+    /// True if the sender's requests result from the clients' operations, and are counted.
+    fn has_load(&self, sender: NodeId) -> bool {
+        self.is_armed || self.catching_up.contains(&sender)
+    }
+
     fn role_names(&self, link: Link) -> Option<(&str, &str)> {
         let role = |node: NodeId| self.roles.as_slice().iter().find(|role| role.nodes().contains(&node));
         Some((role(link.from)?.name(), role(link.to)?.name()))
@@ -272,6 +281,9 @@ impl RequestTraps {
             Arrival { id: self.next_id, link, key: &key, point, is_resuming, follows_pause: false };
         if let Some(row) = self.catalog.rows.get_mut(&key) {
             self.planner.observe(&mut arrival, row, is_exposed);
+            if !self.is_armed {
+                row.count_backlog(point);
+            }
         }
         if is_spared {
             return None;
@@ -299,8 +311,7 @@ impl RequestTraps {
         let is_skipped = self.may_get_better_response(key, name, point);
         let mut fired = None;
         for (index, trap) in &mut self.steps {
-            let has_right_content =
-                if trap.moment.is_empty { point == Point::EmptyResponse } else { !is_skipped };
+            let has_right_content = if trap.moment.is_empty { point.lacks_content() } else { !is_skipped };
             let is_match = trap.moment.activity == point.activity()
                 && has_right_content
                 && trap.senders.contains(&sender)
@@ -332,15 +343,15 @@ impl RequestTraps {
         match point {
             Point::Request | Point::Response => false,
             Point::EmptyResponse => is_too_early_to_tell || row.is_some_and(Row::has_content),
-            Point::WriteError => is_too_early_to_tell || row.is_some_and(Row::has_succeeded),
+            Point::WriteError => is_too_early_to_tell || row.is_some_and(|row| row.occasions.has_success()),
         }
     }
 }
 
 impl RequestHit {
-    /// True if the fault hits an empty response.
+    /// True if the fault hits an empty response, or a write's error.
     pub(crate) fn is_at_empty(&self) -> bool {
-        self.point == Point::EmptyResponse
+        self.point.lacks_content()
     }
 }
 

@@ -6,8 +6,8 @@
 //!
 //! An empty response doesn't prove that a write did nothing. For example, `SET k v NX GET` returns nil when
 //! it succeeds, and a dequeuing `UPDATE` returns no rows when it doesn't. So the empty and the non-empty
-//! responses to a write are separate targets. Its errors are no target, because a fault there doesn't test
-//! what happens after the write has succeeded.
+//! responses to a write are separate targets. So are its errors, because a fault there doesn't test what
+//! happens after a success. Errors are only required if the write never succeeds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -92,6 +92,11 @@ impl From<ResponseKind> for Point {
 impl Point {
     const ALL: [Point; 4] = [Point::Request, Point::Response, Point::EmptyResponse, Point::WriteError];
 
+    /// True if a schedule's step needs `on.empty` to aim at this point.
+    pub(super) fn lacks_content(self) -> bool {
+        matches!(self, Point::EmptyResponse | Point::WriteError)
+    }
+
     pub(super) fn activity(self) -> Activity {
         if self == Point::Request { Activity::Request } else { Activity::Response }
     }
@@ -133,6 +138,20 @@ impl Occasions {
         }
     }
 
+    pub(super) fn has_success(self) -> bool {
+        self.response > 0 || self.empty_response > 0
+    }
+
+    /// True if a missing fault at this point is a [`Gap`].
+    pub(super) fn matters(self, point: Point) -> bool {
+        point != Point::WriteError || !self.has_success()
+    }
+
+    /// Returns the occasions for a schedule's step with `on.empty`, which also matches errors.
+    pub fn without_content(self) -> u64 {
+        self.empty_response + self.error
+    }
+
     /// Adds the occasions of another run. A run's first sighting counts even if no fault could hit it, so
     /// first sightings don't add up.
     pub(super) fn add(&mut self, other: Occasions) {
@@ -150,7 +169,7 @@ impl Occasions {
             Point::Response => self.response > 0,
             // A read that found nothing is usually an idle poll, which tests little.
             Point::EmptyResponse => self.empty_response > 0 && (access.may_write() || self.response == 0),
-            Point::WriteError => false,
+            Point::WriteError => self.error > 0,
         };
         Point::ALL
             .into_iter()
@@ -186,6 +205,9 @@ pub struct RequestCounts {
     /// How many of the `faults` hit an empty response.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub faults_at_empty: BTreeMap<String, u64>,
+    /// How many of the `faults` hit a write's error.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub faults_at_error: BTreeMap<String, u64>,
 }
 
 /// A requested fault that a request hasn't had yet.
@@ -195,7 +217,7 @@ pub struct Gap<'a> {
     pub request: &'a RequestCounts,
     /// The missing fault.
     pub fault: RequestFault,
-    /// True if the fault is missing at an empty response.
+    /// True if the fault is missing at an empty response, or at an error.
     pub is_at_empty: bool,
     /// True if the gap rules out a *valid* verdict.
     pub is_required: bool,
@@ -248,7 +270,7 @@ impl RequestCounts {
             (missing_tries > 0).then(|| Gap {
                 request: self,
                 fault: target.fault,
-                is_at_empty: target.point == Point::EmptyResponse,
+                is_at_empty: target.point.lacks_content(),
                 is_required: self.is_required_at(target.point),
                 missing_tries,
             })
@@ -280,6 +302,7 @@ impl RequestCounts {
     pub fn forget_faults(&mut self) {
         self.faults.values_mut().for_each(|times| *times = 0);
         self.faults_at_empty.clear();
+        self.faults_at_error.clear();
     }
 
     /// Adds the counts of the same request from another run.
@@ -288,28 +311,35 @@ impl RequestCounts {
         self.access = self.access.max(other.access);
         self.is_background |= other.is_background;
         self.occasions.add(other.occasions);
-        for (fault, times) in &other.faults {
-            *self.faults.entry(fault.clone()).or_default() += times;
-        }
-        for (fault, times) in &other.faults_at_empty {
-            *self.faults_at_empty.entry(fault.clone()).or_default() += times;
+        for (own, others) in [
+            (&mut self.faults, &other.faults),
+            (&mut self.faults_at_empty, &other.faults_at_empty),
+            (&mut self.faults_at_error, &other.faults_at_error),
+        ] {
+            for (fault, times) in others {
+                *own.entry(fault.clone()).or_default() += times;
+            }
         }
     }
 
     pub(super) fn tries(&self, Target { fault, point }: Target) -> u64 {
-        let all = self.faults.get(fault.name()).copied().unwrap_or_default();
-        let at_empty = self.faults_at_empty.get(fault.name()).copied().unwrap_or_default();
-        if point == Point::EmptyResponse { at_empty } else { all.saturating_sub(at_empty) }
+        let [all, at_empty, at_error] = [&self.faults, &self.faults_at_empty, &self.faults_at_error]
+            .map(|counts| counts.get(fault.name()).copied().unwrap_or_default());
+        match point {
+            Point::Request | Point::Response => all.saturating_sub(at_empty + at_error),
+            Point::EmptyResponse => at_empty,
+            Point::WriteError => at_error,
+        }
     }
 
     /// Returns the targets of a fault that is listed in `faults`. Such a fault has a target even if no
     /// occasions were recorded.
     fn targets(&self, fault: RequestFault) -> impl Iterator<Item = Target> {
         let mut occasions = self.occasions;
-        if occasions.empty_response == 0 {
+        if occasions.without_content() == 0 {
             occasions.response = occasions.response.max(1);
         }
-        occasions.targets(fault, self.access)
+        occasions.targets(fault, self.access).filter(move |target| occasions.matters(target.point))
     }
 }
 

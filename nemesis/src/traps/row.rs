@@ -13,8 +13,8 @@ const OCCASION: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) seen: u64,
-    /// How many of those requests a worker sent after the faults had ended.
-    pub(super) backlog: u64,
+    /// The requests and responses of a worker that caught up after the faults had ended.
+    backlog: BTreeMap<Point, u64>,
     pub(super) access: Access,
     pub(super) is_background: bool,
     /// True if a fault at this request has made a node exit.
@@ -44,7 +44,7 @@ impl Row {
     pub(super) fn new(wanted: Vec<RequestFault>, earlier: RequestCounts) -> Row {
         Row {
             seen: 0,
-            backlog: 0,
+            backlog: BTreeMap::new(),
             access: Access::Read,
             is_background: false,
             has_crashed_node: false,
@@ -70,6 +70,11 @@ impl Row {
         *occasions = (*occasions).max(1);
     }
 
+    /// Records a request or response of a worker that is catching up.
+    pub(super) fn count_backlog(&mut self, point: Point) {
+        *self.backlog.entry(point).or_default() += 1;
+    }
+
     /// Records a request or response that a fault may hit.
     pub(super) fn count_sighting(&mut self, point: Point, time: Time, work_time: Duration) {
         let mut last_occasion = self.sighting(point).map(|sighting| sighting.last_occasion);
@@ -91,11 +96,7 @@ impl Row {
     }
 
     pub(super) fn has_response(&self) -> bool {
-        self.has_succeeded() || self.occasions.error > 0
-    }
-
-    pub(super) fn has_succeeded(&self) -> bool {
-        self.has_content() || self.occasions.empty_response > 0
+        self.occasions.has_success() || self.occasions.error > 0
     }
 
     /// True if this request has had a non-empty response.
@@ -103,11 +104,8 @@ impl Row {
         self.occasions.response > 0
     }
 
-    /// Counts an injected fault, unless a schedule's step has hit an error, which doesn't test the write.
     pub(super) fn count_fault(&mut self, target: Target) {
-        if target.point != Point::WriteError {
-            *self.injected.entry(target).or_default() += 1;
-        }
+        *self.injected.entry(target).or_default() += 1;
     }
 
     /// Takes back a fault whose consequences were hidden, so that it is tried again.
@@ -125,7 +123,9 @@ impl Row {
 
     pub(super) fn absorb(&mut self, other: Row) {
         self.seen += other.seen;
-        self.backlog += other.backlog;
+        for (point, times) in other.backlog {
+            *self.backlog.entry(point).or_default() += times;
+        }
         self.access = self.access.max(other.access);
         self.is_background |= other.is_background;
         self.occasions.add(other.occasions);
@@ -141,12 +141,10 @@ impl Row {
     /// aren't rare: a fault could have hit them if the worker had kept up.
     fn occasions_with_backlog(&self) -> Occasions {
         let mut occasions = self.occasions;
-        if self.backlog >= MANY && 2 * self.backlog > self.seen {
-            let usual_response = if self.has_content() { Point::Response } else { Point::EmptyResponse };
-            for point in [Point::Request, usual_response] {
-                if occasions.at(point) > 0 {
-                    *occasions.at_mut(point) = occasions.at(point).max(MIN_OCCASIONS);
-                }
+        let late_requests = self.backlog.get(&Point::Request).copied().unwrap_or_default();
+        if 2 * late_requests > self.seen {
+            for (point, _) in self.backlog.iter().filter(|(_, times)| **times >= MANY) {
+                *occasions.at_mut(*point) = occasions.at(*point).max(MIN_OCCASIONS);
             }
         }
         occasions
@@ -162,9 +160,12 @@ impl Row {
         }
         for (Target { fault, point }, times) in &self.injected {
             *counts.faults.entry(fault.name().to_owned()).or_default() += times;
-            if *point == Point::EmptyResponse {
-                counts.faults_at_empty.insert(fault.name().to_owned(), *times);
-            }
+            let subtotals = match point {
+                Point::Request | Point::Response => continue,
+                Point::EmptyResponse => &mut counts.faults_at_empty,
+                Point::WriteError => &mut counts.faults_at_error,
+            };
+            subtotals.insert(fault.name().to_owned(), *times);
         }
         counts
     }

@@ -116,6 +116,12 @@ impl Startups {
         })
     }
 
+    /// True if the node is down, or its process is so new that it may not have got to its work yet.
+    pub(super) fn may_be_starting(&self, node: NodeId, now: Time) -> bool {
+        let process = self.nodes.get(&node).and_then(|node| node.process.as_ref());
+        process.is_none_or(|process| now.since(process.began) < MAX_STARTUP)
+    }
+
     /// Observes a request, and returns the phase that it belongs to. The names in `catalog` are already known
     /// to be regular work.
     pub(super) fn observe(

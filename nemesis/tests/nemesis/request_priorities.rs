@@ -260,17 +260,35 @@ fn link_without_requests_is_listed() {
 }
 
 #[test]
-fn error_does_not_stand_in_for_an_empty_success() {
-    let mut hits_at_success = 0;
+fn error_is_required_only_if_the_write_never_succeeds() {
+    let mut rows = Run::play(&sweep("lose-response"), &[], 30, |run, _| {
+        run.fail("PUT /lock");
+    })
+    .traps
+    .counts();
+    assert!(rows[0].faults["lose-response"] > 0);
+    assert_eq!(rows[0].gaps().count(), 0);
+
+    rows[0].occasions.empty_response = 10;
+    itertools::assert_equal(rows[0].gaps().map(|gap| (gap.is_required, gap.is_at_empty)), [(true, true)]);
+
+    rows[0].forget_faults();
+    assert_eq!(rows[0].gaps().count(), 1);
+    rows[0].occasions.empty_response = 0;
+    assert!(rows[0].gaps().any(|gap| gap.is_required));
+}
+
+#[test]
+fn empty_success_gets_its_faults_before_the_errors() {
+    let mut hits_at_success = Vec::new();
     let run = Run::play(&sweep("lose-response,kill-at-response"), &[], 30, |run, tick| {
-        if tick % 10 == 0 {
-            hits_at_success += usize::from(run.call("PUT /lock", true).is_some());
-        } else {
-            run.fail("PUT /lock");
-        }
+        let succeeds = tick % 10 == 0;
+        let fault = if succeeds { run.call("PUT /lock", true) } else { run.fail("PUT /lock") };
+        hits_at_success.extend(fault.map(|_| succeeds));
     });
-    assert_eq!(hits_at_success, run.hits.len());
-    assert_eq!(run.hits.iter().map(pair).unique().count(), 2);
+    assert_eq!(hits_at_success[..2], [true, true]);
+    assert!(hits_at_success.contains(&false));
+    assert_eq!(required_gaps(&run), [""; 0]);
 }
 
 #[test]
@@ -278,6 +296,7 @@ fn write_of_a_worker_that_only_catches_up_after_the_faults_is_required() {
     // The first fault makes the worker exit before it has run a job, and it isn't back in time.
     let mut is_down = false;
     let mut run = Run::play(&sweep("lose-response"), &[], 30, |run, _| {
+        run.call("GET /orders", false);
         if !is_down && run.send(WORKER, "GET /next", Some(false)).is_some() {
             is_down = true;
             run.traps.on_exit(WORKER.from);
@@ -285,11 +304,11 @@ fn write_of_a_worker_that_only_catches_up_after_the_faults_is_required() {
     });
     assert_eq!(required_gaps(&run), [""; 0]);
 
-    run.traps.count_backlog_of([WORKER.from].into());
+    run.traps.count_backlog_of(&[LINK.from, WORKER.from].into());
     run.send(WORKER, "POST /requeue", Some(false));
     for _ in 0..50 {
         assert_eq!(run.send(WORKER, "POST /receipts", Some(false)), None);
-        run.call("POST /final-read", false);
+        run.call("POST /final-flush", false);
     }
     assert_eq!(required_gaps(&run), ["lose-response at POST /receipts"]);
 }

@@ -192,7 +192,12 @@ fn lacks(row: &RequestCounts, fault: &str) -> bool {
 
 fn fault_name(gap: &Gap<'_>) -> String {
     let name = gap.fault.sweep_name();
-    if gap.is_at_empty { format!("{name} (empty response)") } else { name.to_owned() }
+    // A gap at an error needs no label, because that write has no other response.
+    if gap.is_at_empty && gap.request.occasions.empty_response > 0 {
+        format!("{name} (empty response)")
+    } else {
+        name.to_owned()
+    }
 }
 
 /// Describes a request as in ``"`COMMIT` from api (seen 4 times)"``.

@@ -70,11 +70,12 @@ def has_failed(_: str, error: Exception) -> bool:
     return is_unconnected or isinstance(error, (redis.ReadOnlyError, redis.BusyLoadingError))
 
 
-# An application that imports this system needs only the commands `setup` and `agree`.
+# An application that imports this system creates its own streams, but needs the command `agree`.
 if os.environ["HARNESS_WORKLOAD"] not in ("queue", "topic", "application"):
     sys.exit("this client supports the workloads queue and topic")
 if sys.argv[1:] == ["setup"]:
-    Client().server.xgroup_create(QUEUE, GROUP, mkstream=True)
+    if os.environ["HARNESS_WORKLOAD"] != "application":
+        Client().server.xgroup_create(QUEUE, GROUP, mkstream=True)
 elif sys.argv[1:] == ["agree"]:
     roles = [connect(address).role()[0] for address in os.environ["HARNESS_ADDRESSES"].split(",")]
     sys.exit(roles.count("master") != 1)

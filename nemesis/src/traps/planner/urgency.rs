@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::Class;
 use crate::traps::catalog::{Catalog, Key};
-use crate::traps::counts::{Access, Point, Target, needed_tries};
+use crate::traps::counts::{Access, Target, needed_tries};
 use crate::traps::row::Row;
 use crate::{RequestFault, Time};
 
@@ -46,8 +46,9 @@ impl Rank {
     /// Returns the rank of a target that has had `tries` faults, or `None` unless it is an untested write.
     pub(super) fn of(key: &Key, row: &Row, target: Target, tries: u64) -> Option<Rank> {
         let is_push = row.access == Access::Unknown && !row.has_response();
-        (row.access.may_write() && tries < needed_tries(&key.pattern)).then(|| Rank {
-            is_idle: row.is_background || is_push || target.point == Point::EmptyResponse,
+        let is_write = row.access.may_write() && row.occasions.matters(target.point);
+        (is_write && tries < needed_tries(&key.pattern)).then(|| Rank {
+            is_idle: row.is_background || is_push || target.point.lacks_content(),
             is_reaction: !row.causes.is_spontaneous,
             class: Class::of(target.fault),
             is_delay: target.fault == RequestFault::DelayRequest,

@@ -221,7 +221,7 @@ impl Survey {
         let Some(row) = self.successor(step) else { return step.clone() };
         let mut step = moved(step, row);
         if let Some(moment) = &mut step.moment {
-            moment.is_empty &= row.occasions.empty_response > 0;
+            moment.is_empty &= row.occasions.without_content() > 0;
         }
         step
     }
@@ -306,7 +306,7 @@ fn pair(gap: &Gap<'_>) -> Pair {
 /// Returns how often the request in `row` occurred, or its empty response if the step waits for that.
 fn occurrences(step: &Step, row: &RequestCounts) -> u64 {
     let is_at_empty = step.moment.as_ref().is_some_and(|moment| moment.is_empty);
-    if is_at_empty { row.occasions.empty_response } else { row.seen }
+    if is_at_empty { row.occasions.without_content() } else { row.seen }
 }
 
 fn aimed_at(step: &Step, gap: &Gap<'_>) -> Step {

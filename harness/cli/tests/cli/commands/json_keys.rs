@@ -193,8 +193,8 @@ fn assert_round_trip<T: Serialize + DeserializeOwned>(stored: &Value) {
 fn optional_json_keys_of_coverage_stay() {
     let requests = json!([{
         "from": "a", "to": "b", "name": "GET /", "seen": 2, "faults": { "kill": 1 }, "access": "read",
-        "background": false, "occasions": { "request": 2, "response": 1, "empty_response": 1 },
-        "faults_at_empty": { "kill": 1 },
+        "background": false, "occasions": { "request": 2, "response": 1, "empty_response": 1, "error": 1 },
+        "faults_at_empty": { "kill": 1 }, "faults_at_error": { "kill": 0 },
     }]);
     let coverage = json!({
         "faults_by_role": { "kill": { "a": 1 } }, "workloads": { "set": 1 }, "maintenance": { "vacuum": 1 },

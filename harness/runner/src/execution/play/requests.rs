@@ -155,7 +155,7 @@ impl Player {
     /// Stops intercepting requests for the rest of the run.
     pub(super) fn end_request_faults(&self) -> Result<(), Error> {
         // Other nodes may serve the final ops, whose requests no fault can hit.
-        let workers = self.cluster.layout.without_port.clone();
+        let workers = &self.cluster.layout.without_port;
         self.cluster.with_traps(|traps| traps.count_backlog_of(workers));
         self.disarm_requests()
     }

@@ -48,6 +48,8 @@ struct Call {
     server: GrpcMessages,
     has_first_message: bool,
     awaits_response: bool,
+    /// True if the server has reported success.
+    is_ok: bool,
 }
 
 impl Parser for Http2 {
@@ -86,9 +88,14 @@ impl Parser for Http2 {
                 }
                 (Piece::Data(data), Some(Stream::Plain(_, Some(response)))) => response.on_data(data, events),
                 (Piece::Data(data), Some(Stream::Grpc(call))) => call.server_sent(data, events),
-                // A call that fails has only a status, and no message.
+                (Piece::Headers(headers), Some(Stream::Grpc(call))) => {
+                    call.is_ok = headers.iter().any(|(name, value)| name == "grpc-status" && value == "0");
+                }
+                // A failed call has only a status. So does a stream without messages.
                 (Piece::EndOfStream, Some(Stream::Grpc(call))) if call.awaits_response => {
-                    events.push(Event::response(mem::take(&mut call.name), ResponseKind::error(call.access)));
+                    let kind =
+                        if call.is_ok { ResponseKind::Empty } else { ResponseKind::error(call.access) };
+                    events.push(Event::response(mem::take(&mut call.name), kind));
                     self.streams.remove(&id);
                 }
                 (Piece::EndOfStream | Piece::Reset, _) => _ = self.streams.remove(&id),

@@ -57,6 +57,8 @@ fn grpc_calls_share_the_hpack_table_and_can_finish_in_any_order() {
         client(frame(HEADERS, END_HEADERS, 3, second), &[CREATE]),
         server(frame(HEADERS, END_HEADERS, 1, STATUS_200), &[]),
         write_error(frame(HEADERS, END_HEADERS | END_STREAM, 3, STATUS_200), &[CREATE]),
+        client(frame(HEADERS, END_HEADERS, 5, second), &[CREATE]),
+        empty_response(frame(HEADERS, END_HEADERS | END_STREAM, 5, b"\x88\0\x0bgrpc-status\x010"), &[CREATE]),
         server(frame(DATA, 0, 1, b"\0\0\0\0\x02ok"), &[CREATE]),
         server(frame(HEADERS, END_HEADERS | END_STREAM, 1, STATUS_200), &[]),
     ]);
