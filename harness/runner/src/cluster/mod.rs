@@ -273,7 +273,10 @@ impl Cluster {
     /// True if a fault explains why the node's process exited with this status.
     fn may_end(&self, node: NodeId, status: ExitStatus) -> bool {
         let has_sick_disk = self.mounted.get(node).is_some_and(NodeDisk::explains_exit);
-        self.slots.is_doubtful(node) || self.halted_by_disk(node, status) || has_sick_disk
+        self.slots.is_doubtful(node)
+            || self.halted_by_disk(node, status)
+            || has_sick_disk
+            || self.exited_for_dependency(node, status)
     }
 
     /// Returns the line of a node's output that best explains its exit: a fatal error message, or else the

@@ -4,8 +4,12 @@
 //! A restarted process first *responds*, which it can do on its own. Later it *serves* clients, which may
 //! need a quorum. A process that exits before it responds has failed to restart. Until it serves, it is
 //! recovering.
+//!
+//! Roles start in order, so a program may rely on earlier roles while it starts. If it exits because a fault
+//! has taken one of them away, it is started again once they are back. Only that attempt can fail.
 
 use std::io;
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -25,6 +29,8 @@ pub(super) struct Restart {
     has_responded: Arc<AtomicBool>,
     /// The task that probes the node. It finishes once the node serves clients.
     watch: AbortOnDropHandle<()>,
+    /// True if a node of an earlier role was unavailable before this process responded.
+    lacked_dependency: bool,
 }
 
 impl Restart {
@@ -99,7 +105,7 @@ impl Cluster {
                 pause().await;
             }
         });
-        Restart { began, has_responded, watch: AbortOnDropHandle::new(watch) }
+        Restart { began, has_responded, watch: AbortOnDropHandle::new(watch), lacked_dependency: false }
     }
 
     fn running_restart(&mut self, node: NodeId) -> Option<&Restart> {
@@ -114,6 +120,47 @@ impl Cluster {
         self.running_restart(node).is_some_and(|restart| !restart.has_served())
     }
 
+    /// Restarts a node again if it has exited for lack of an earlier role, and that role is back. `faulty`
+    /// holds the nodes with an active fault.
+    pub(crate) fn retry_restart(&mut self, node: NodeId, faulty: &Nodes) -> io::Result<()> {
+        let is_blocked = self.dependencies(node).into_iter().any(|other| {
+            let restart = self.running_restart(other);
+            faulty.contains(&other)
+                || restart.is_some_and(|restart| !restart.has_served() && restart.began.elapsed() < RESTART)
+        });
+        if is_blocked {
+            if let Some(restart) = &mut self.member(node)?.incarnation.restart {
+                restart.lacked_dependency = true;
+            }
+        } else if self.awaits_retry(node) {
+            self.begin_restart(&[node].into())?;
+        }
+        Ok(())
+    }
+
+    fn awaits_retry(&mut self, node: NodeId) -> bool {
+        self.ended()
+            .into_iter()
+            .any(|(ended, status)| ended == node && self.exited_for_dependency(node, status))
+    }
+
+    /// True if the node's exit may only mean that it couldn't reach an earlier role while it restarted.
+    pub(super) fn exited_for_dependency(&self, node: NodeId, status: ExitStatus) -> bool {
+        let restart = self.members.get(&node).and_then(|member| member.incarnation.restart.as_ref());
+        status.code().is_some()
+            && restart.is_some_and(|restart| restart.lacked_dependency && !restart.has_responded())
+    }
+
+    /// Returns the nodes of the roles that start before this node's role. A container has none, because its
+    /// restart policy decides what happens after an exit.
+    fn dependencies(&self, node: NodeId) -> Nodes {
+        if self.layout.containers.is_some() {
+            return Nodes::new();
+        }
+        let earlier = self.layout.roles.as_slice().iter().take_while(|role| !role.nodes().contains(&node));
+        earlier.flat_map(|role| role.nodes().iter().copied()).collect()
+    }
+
     /// Keeps only the nodes that a heal should still wait for. Removes those that have come back, exited or
     /// timed out, and those whose disk is full or stuck.
     pub(crate) fn retain_starting(&mut self, nodes: &mut Nodes) {
@@ -123,7 +170,7 @@ impl Cluster {
             if !self.has_usable_disk(*node) {
                 return false;
             }
-            let Some(restart) = self.running_restart(*node) else { return false };
+            let Some(restart) = self.running_restart(*node) else { return self.awaits_retry(*node) };
             if restart.began.elapsed() < RESTART {
                 return if must_serve { !restart.has_served() } else { !restart.has_responded() };
             }

@@ -91,3 +91,26 @@ fn trial_fails_if_an_op_can_never_run() {
     let expected = "the op `show` was never invoked; it needs a result of `add` with `id`";
     assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
 }
+
+/// Returns a system whose API runs `check` before it starts, and a schedule that restarts the API while the
+/// store is down.
+fn restart_without_store(check: &str) -> Option<TempDir> {
+    let start = format!("['sh', '-c', '{check} && exec python3 app.py api {{host}} {{port}}']");
+    let system = SYSTEM.replace(r#"["python3", "app.py", "api", "{host}", "{port}"]"#, &start);
+    let schedule = "step = [
+        { at = '1s', lasting = '100ms', fault = 'kill', nodes = 'api' },
+        { at = '1s', lasting = '2s', fault = 'kill', nodes = 'store' },
+    ]";
+    let files = [("app.py", APP), ("system.toml", &system), ("schedule.toml", schedule)];
+    has_namespaces().then(|| test_dir(&files))
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn restart_fails_only_if_the_earlier_roles_are_up() {
+    let flags = "--system system.toml --schedule schedule.toml --time-limit 6 --fail-on-crash";
+    for (check, verdict) in [("curl -s $STORE", "valid"), ("mkdir {data}/lock", "invalid")] {
+        let Some(dir) = restart_without_store(check) else { return };
+        decided(&dir, flags).assert_verdict(verdict);
+    }
+}

@@ -40,6 +40,12 @@ pub(super) fn heal_error(fault: &Fault) -> impl FnOnce(io::Error) -> Error {
     move |source| Error::Fault { fault: format!("healing {fault}"), source }
 }
 
+/// True if the fault can make its nodes unavailable to a node that restarts. A membership fault is left out,
+/// because its heal waits for that restart.
+fn can_block_restart(fault: &Fault) -> bool {
+    fault.kind().is_generic() && !matches!(fault.kind(), Kind::Membership | Kind::Clock)
+}
+
 impl Player {
     pub(super) fn heal(&mut self, fault: &Fault, played: &mut Played) -> Result<(), Error> {
         // A lost or delayed request can't cause an election.
@@ -125,7 +131,12 @@ impl Player {
 
     /// Completes and records the heals that are no longer waiting for a node to restart.
     pub(in crate::execution) fn finish_heals(&mut self, played: &mut Played) -> Result<(), Error> {
+        let active = played.active.iter().map(|active| &active.fault);
+        let faulty = active.filter(|fault| can_block_restart(fault)).flat_map(Fault::nodes).collect();
         for heal in &mut played.heals {
+            for node in &heal.starting {
+                self.cluster.retry_restart(*node, &faulty).map_err(heal_error(&heal.active.fault))?;
+            }
             self.cluster.retain_starting(&mut heal.starting);
         }
         while let Some(index) = played.heals.iter().position(|heal| heal.starting.is_empty()) {
