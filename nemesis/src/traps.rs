@@ -186,7 +186,8 @@ impl RequestTraps {
         let mut key = self.catalog.key(from, to, &literal_pattern(name));
         let has_load = self.has_load(link.from);
         let phase = self.startups.observe(link.from, &key, self.now, has_load, &self.catalog);
-        if phase == Phase::UnnoticedRestart {
+        // A server's pushes pause when their receiver restarts, so they say nothing about the server.
+        if phase == Phase::UnnoticedRestart && !self.catalog.is_push(&key) {
             self.planner.on_crash(link.from, &mut self.catalog);
         }
         if !has_load {
@@ -277,8 +278,16 @@ impl RequestTraps {
         let is_spared = !self.is_armed || self.down.contains(&link.from);
         let is_exposed = !is_spared && !self.down.contains(&link.to);
         let is_resuming = self.startups.has_just_restarted(link.from, self.now);
-        let mut arrival =
-            Arrival { id: self.next_id, link, key: &key, point, is_resuming, follows_pause: false };
+        let restarted = self.startups.recent_restart(link.from, self.now);
+        let mut arrival = Arrival {
+            id: self.next_id,
+            link,
+            key: &key,
+            point,
+            is_resuming,
+            restarted,
+            follows_pause: false,
+        };
         if let Some(row) = self.catalog.rows.get_mut(&key) {
             self.planner.observe(&mut arrival, row, is_exposed);
             if !self.is_armed {

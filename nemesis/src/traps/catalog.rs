@@ -104,6 +104,11 @@ impl Catalog {
         self.key(&key.from, &key.to, &key.pattern)
     }
 
+    /// True if the sender's role only accepts connections from the peer's role, and opens none to it.
+    pub(super) fn is_push(&self, Key { from, to, .. }: &Key) -> bool {
+        self.links.contains(&(to.clone(), from.clone())) && !self.links.contains(&(from.clone(), to.clone()))
+    }
+
     fn add_family(&mut self, prefix: Key) {
         self.families.insert(prefix);
         for (old, row) in mem::take(&mut self.rows) {

@@ -85,6 +85,8 @@ pub(super) struct Arrival<'a> {
     pub(super) point: Point,
     /// True if the sender has restarted, and hasn't had time to resume its work.
     pub(super) is_resuming: bool,
+    /// The time of the sender's restart, if that was a few seconds ago.
+    pub(super) restarted: Option<Time>,
     /// True if it hasn't occurred for a while. `Planner::observe` sets this.
     pub(super) follows_pause: bool,
 }
@@ -319,6 +321,11 @@ impl Planner {
     /// Returns the most important target that may be hit now, with its number of tries.
     fn choose(&mut self, arrival: &Arrival<'_>, row: &Row) -> Option<(Target, u64)> {
         let key = arrival.key;
+        // Losing a write that changes nothing would close its gap without testing it.
+        if arrival.point == Point::Request && arrival.restarted.is_some_and(|time| row.may_repeat_work(time))
+        {
+            return None;
+        }
         let allowed = row.tries().filter(|(target, tries)| self.allows(arrival, row, *target, *tries));
         let (here, elsewhere): (Vec<_>, Vec<_>) =
             allowed.partition(|(target, _)| target.point == arrival.point);

@@ -104,6 +104,15 @@ impl Row {
         self.occasions.response > 0
     }
 
+    /// True if this write may be a repetition that changes nothing, because its sender restarted at the given
+    /// time. A worker first gets the jobs that it had already done, but not yet acknowledged.
+    pub(super) fn may_repeat_work(&self, restarted: Time) -> bool {
+        let last_time = |point| self.sighting(point).map(|sighting| sighting.time);
+        let last_content = last_time(Point::Response);
+        let is_new_work = last_content >= Some(restarted) && last_content >= last_time(Point::EmptyResponse);
+        self.access.may_write() && self.causes.is_spontaneous && self.has_content() && !is_new_work
+    }
+
     pub(super) fn count_fault(&mut self, target: Target) {
         *self.injected.entry(target).or_default() += 1;
     }

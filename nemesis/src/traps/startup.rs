@@ -58,6 +58,7 @@ struct Node {
     first_request: Time,
     /// True once the first startup is over.
     has_started: bool,
+    has_restarted: bool,
     /// True once a request has recurred.
     is_working: bool,
     /// The current process, or `None` until it sends its first request.
@@ -91,6 +92,7 @@ impl Startups {
     pub(super) fn on_exit(&mut self, node: NodeId) {
         if let Some(node) = self.nodes.get_mut(&node) {
             node.has_started = true;
+            node.has_restarted = true;
             node.process = None;
         }
     }
@@ -111,9 +113,13 @@ impl Startups {
 
     /// True if the node has restarted, and its new process has only just begun to send requests.
     pub(super) fn has_just_restarted(&self, node: NodeId, now: Time) -> bool {
-        self.nodes.get(&node).is_some_and(|node| {
-            node.has_started && node.process.as_ref().is_some_and(|new| now.since(new.began) < MIN_STARTUP)
-        })
+        self.recent_restart(node, now).is_some_and(|began| now.since(began) < MIN_STARTUP)
+    }
+
+    /// Returns the time at which the node's process began to send requests, if that was only a few seconds ago.
+    pub(super) fn recent_restart(&self, node: NodeId, now: Time) -> Option<Time> {
+        let node = self.nodes.get(&node).filter(|node| node.has_restarted)?;
+        node.process.as_ref().map(|new| new.began).filter(|began| now.since(*began) < MAX_STARTUP)
     }
 
     /// True if the node is down, or its process is so new that it may not have got to its work yet.
@@ -145,6 +151,7 @@ impl Startups {
         node.last_request = now;
         if suspect.is_some() && node.seems_restarted(key, now, catalog) {
             node.has_started = true;
+            node.has_restarted = true;
             let sent = BTreeMap::from([(key.clone(), (now, 1))]);
             node.process = Some(Process { began: node.resumed, sent, is_disturbed: false });
             return if node.silence >= TYPICAL_DOWNTIME { Phase::UnnoticedRestart } else { Phase::Startup };

@@ -312,3 +312,34 @@ fn write_of_a_worker_that_only_catches_up_after_the_faults_is_required() {
     }
     assert_eq!(required_gaps(&run), ["lose-response at POST /receipts"]);
 }
+
+#[test]
+fn lost_request_spares_the_jobs_that_a_restarted_worker_repeats() {
+    let mut repeats_left = 0;
+    let mut hits_at_repeats = Vec::new();
+    Run::play(&sweep("lose-request"), &[], 60, |run, _| {
+        let is_repeat = repeats_left > 0;
+        repeats_left -= i32::from(is_repeat);
+        if run.send(WORKER, "POST /receipts", Some(is_repeat)).is_some() {
+            hits_at_repeats.push(is_repeat);
+            run.traps.on_exit(WORKER.from);
+            repeats_left = 50;
+        }
+    });
+    assert!(hits_at_repeats.len() > 2 && !hits_at_repeats.contains(&true), "{hits_at_repeats:?}");
+}
+
+#[test]
+fn pause_in_pushes_is_not_taken_for_a_restart_of_the_server() {
+    // The faults on a server that exits on errors would be 2.5 s apart.
+    let run = Run::play(&sweep("lose-request:app"), &[], 12, |run, tick| {
+        run.traps.on_data(WORKER);
+        if tick == 30 || tick == 50 {
+            run.send(WORKER.reverse(), "NOTIFY jobs", None);
+        }
+        for number in 0..20 {
+            run.call(&format!("POST /{number}"), false);
+        }
+    });
+    assert_eq!(required_gaps(&run), [""; 0]);
+}
