@@ -22,7 +22,7 @@ TIMEOUT = 1.5
 ACK_WAIT = 2
 MAX_POLLED = 50
 NO_MESSAGE = 10037
-STREAM = "KV_registers" if WORKLOAD == "register" else "messages"
+STREAM = {"register": "KV_registers", "application": "harness"}.get(WORKLOAD, "messages")
 
 
 async def connect() -> Any:
@@ -128,7 +128,8 @@ async def set_up() -> None:
     if WORKLOAD == "register":
         await streams.create_key_value(bucket="registers", replicas=replicas, direct=IS_DIRECT)
         return
-    await streams.add_stream(name="messages", subjects=["messages.*"], num_replicas=replicas, allow_direct=True)
+    # An application has its own streams, but the check for the leader needs one from the start.
+    await streams.add_stream(name=STREAM, subjects=[f"{STREAM}.*"], num_replicas=replicas, allow_direct=True)
     if WORKLOAD == "queue":
         await streams.add_consumer("messages", durable_name="workers", ack_policy="explicit", ack_wait=ACK_WAIT)
 
@@ -163,10 +164,7 @@ async def step_down() -> None:
     await call_api(await connect(), "LEADER.STEPDOWN")
 
 
-# An application that imports this system creates its own streams.
-if WORKLOAD == "application" and sys.argv[1:] == ["setup"]:
-    sys.exit()
-if WORKLOAD not in ("queue", "topic", "register"):
+if WORKLOAD not in ("queue", "topic", "register", "application"):
     sys.exit("this client supports the workloads queue, topic and register")
 if sys.argv[1:] == ["setup"]:
     asyncio.run(set_up_when_ready())

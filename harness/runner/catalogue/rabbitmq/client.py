@@ -10,7 +10,8 @@ import pika
 from distributed_harness import Answer, Failed, serve_client
 from pika.exceptions import AMQPError, UnroutableError
 
-QUEUE = "jobs"
+# The check for the leader needs this queue even if an application uses the broker, so the name must not clash.
+QUEUE = "harness-jobs"
 CONFIRMS = os.environ["HARNESS_CONFIRMS"] == "on"
 
 
@@ -55,10 +56,7 @@ class Client:
         return Answer(confirmed=False)  # AMQP 0-9-1 does not answer an ack
 
 
-# An application that imports this system creates its own queues.
-if os.environ["HARNESS_WORKLOAD"] == "application" and sys.argv[1:] == ["setup"]:
-    sys.exit()
-if os.environ["HARNESS_WORKLOAD"] != "queue":
+if os.environ["HARNESS_WORKLOAD"] not in ("queue", "application"):
     sys.exit("this client supports only the workload queue")
 if sys.argv[1:] == ["setup"]:
     members = int(os.environ["HARNESS_NODES"])
