@@ -164,12 +164,12 @@ impl RequestTraps {
         self.is_armed = false;
     }
 
-    /// Ends the faults, but keeps counting the requests of the workers that are down or have just restarted.
+    /// Ends the faults, but keeps counting the requests of the workers that have been down.
     /// A worker that was down for most of the run shows its writes only when it catches up.
     pub fn count_backlog_of(&mut self, workers: &Nodes) {
         self.is_armed = false;
         for worker in workers.iter().copied() {
-            if self.startups.may_be_starting(worker, self.now) {
+            if self.startups.may_be_behind(worker) {
                 self.catching_up.insert(worker);
                 // Exits are no longer reported, so expect another startup.
                 self.startups.on_exit(worker);

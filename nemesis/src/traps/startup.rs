@@ -122,10 +122,9 @@ impl Startups {
         node.process.as_ref().map(|new| new.began).filter(|began| now.since(*began) < MAX_STARTUP)
     }
 
-    /// True if the node is down, or its process is so new that it may not have got to its work yet.
-    pub(super) fn may_be_starting(&self, node: NodeId, now: Time) -> bool {
-        let process = self.nodes.get(&node).and_then(|node| node.process.as_ref());
-        process.is_none_or(|process| now.since(process.began) < MAX_STARTUP)
+    /// True if the node has been down, or is still in its first startup.
+    pub(super) fn may_be_behind(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_none_or(|node| node.has_restarted || !node.has_started)
     }
 
     /// Observes a request, and returns the phase that it belongs to. The names in `catalog` are already known

@@ -13,5 +13,7 @@ with socket.create_connection((os.environ["HARNESS_HOST"], 8222), timeout=2) as 
 node = os.environ["HARNESS_NODE"]
 accounts = json.loads(body).get("account_details", [])
 streams = [stream for account in accounts for stream in account.get("stream_detail", [])]
+if os.environ["HARNESS_WORKLOAD"] == "application":
+    streams = [stream for stream in streams if stream["name"] == "harness"]
 is_alone = os.environ["HARNESS_NODES"] == "1"
 sys.exit(not (is_alone or any(stream.get("cluster", {}).get("leader") == node for stream in streams)))

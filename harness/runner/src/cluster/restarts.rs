@@ -121,21 +121,33 @@ impl Cluster {
     }
 
     /// Restarts a node again if it has exited for lack of an earlier role, and that role is back. `faulty`
-    /// holds the nodes with an active fault.
-    pub(crate) fn retry_restart(&mut self, node: NodeId, faulty: &Nodes) -> io::Result<()> {
+    /// holds the nodes with an active fault. Returns true if it has restarted the node.
+    pub(crate) fn retry_restart(&mut self, node: NodeId, faulty: &Nodes) -> io::Result<bool> {
+        let limit = self.dependency_timeout();
         let is_blocked = self.dependencies(node).into_iter().any(|other| {
             let restart = self.running_restart(other);
             faulty.contains(&other)
-                || restart.is_some_and(|restart| !restart.has_served() && restart.began.elapsed() < RESTART)
+                || restart.is_some_and(|restart| !restart.has_served() && restart.began.elapsed() < limit)
         });
         if is_blocked {
-            if let Some(restart) = &mut self.member(node)?.incarnation.restart {
-                restart.lacked_dependency = true;
-            }
+            self.set_lacked_dependency(node, true);
         } else if self.awaits_retry(node) {
             self.begin_restart(&[node].into())?;
+            return Ok(true);
         }
-        Ok(())
+        Ok(false)
+    }
+
+    fn set_lacked_dependency(&mut self, node: NodeId, value: bool) {
+        if let Some(restart) = self.members.get_mut(&node).and_then(|node| node.incarnation.restart.as_mut())
+        {
+            restart.lacked_dependency = value;
+        }
+    }
+
+    /// Returns how long an earlier role may take to recover, and how long a node may wait for it.
+    fn dependency_timeout(&self) -> Duration {
+        self.layout.timeouts.for_start().max(RESTART)
     }
 
     fn awaits_retry(&mut self, node: NodeId) -> bool {
@@ -147,8 +159,8 @@ impl Cluster {
     /// True if the node's exit may only mean that it couldn't reach an earlier role while it restarted.
     pub(super) fn exited_for_dependency(&self, node: NodeId, status: ExitStatus) -> bool {
         let restart = self.members.get(&node).and_then(|member| member.incarnation.restart.as_ref());
-        status.code().is_some()
-            && restart.is_some_and(|restart| restart.lacked_dependency && !restart.has_responded())
+        restart.is_some_and(|restart| restart.lacked_dependency && !restart.has_responded())
+            && !self.identify_crash(node, status).is_signal_or_panic()
     }
 
     /// Returns the nodes of the roles that start before this node's role. A container has none, because its
@@ -164,24 +176,31 @@ impl Cluster {
     /// Keeps only the nodes that a heal should still wait for. Removes those that have come back, exited or
     /// timed out, and those whose disk is full or stuck.
     pub(crate) fn retain_starting(&mut self, nodes: &mut Nodes) {
+        nodes.retain(|node| {
+            let is_starting = self.has_usable_disk(*node) && self.is_starting(*node);
+            if !is_starting {
+                // No retry will follow, so an exit must be reported.
+                self.set_lacked_dependency(*node, false);
+            }
+            is_starting
+        });
+    }
+
+    fn is_starting(&mut self, node: NodeId) -> bool {
         // Wait for an in-memory node to serve clients, because it responds before it has recovered its data.
         let must_serve = self.loses_data();
-        nodes.retain(|node| {
-            if !self.has_usable_disk(*node) {
-                return false;
-            }
-            let Some(restart) = self.running_restart(*node) else { return self.awaits_retry(*node) };
-            if restart.began.elapsed() < RESTART {
-                return if must_serve { !restart.has_served() } else { !restart.has_responded() };
-            }
-            if !restart.has_responded() {
-                let node = self.layout.node_names().node(node);
-                let waited = RESTART.as_secs();
-                tracing::warn!(
-                    "{node} is not back yet: it hasn't responded within {waited} s of its restart"
-                );
-            }
-            false
-        });
+        let dependency_timeout = self.dependency_timeout();
+        let Some(restart) = self.running_restart(node) else { return self.awaits_retry(node) };
+        let is_delayed = restart.lacked_dependency && !restart.has_responded();
+        let limit = if is_delayed { dependency_timeout } else { RESTART };
+        if restart.began.elapsed() < limit {
+            return if must_serve { !restart.has_served() } else { !restart.has_responded() };
+        }
+        if !restart.has_responded() {
+            let node = self.layout.node_names().node(node);
+            let waited = limit.as_secs();
+            tracing::warn!("{node} is not back yet: it hasn't responded within {waited} s of its restart");
+        }
+        false
     }
 }

@@ -135,7 +135,12 @@ impl Player {
         let faulty = active.filter(|fault| can_block_restart(fault)).flat_map(Fault::nodes).collect();
         for heal in &mut played.heals {
             for node in &heal.starting {
-                self.cluster.retry_restart(*node, &faulty).map_err(heal_error(&heal.active.fault))?;
+                if self.cluster.retry_restart(*node, &faulty).map_err(heal_error(&heal.active.fault))? {
+                    let node = self.roles().label(&[*node].into());
+                    self.report(&format!(
+                        "restarted {node}, which had exited while an earlier role was down"
+                    ));
+                }
             }
             self.cluster.retain_starting(&mut heal.starting);
         }
