@@ -274,7 +274,7 @@ impl RequestTraps {
 
     /// Counts a request or response, and decides whether it gets a fault.
     fn observe(&mut self, link: Link, name: &str, key: Key, point: Point) -> Option<u64> {
-        // A dead sender wouldn't notice a fault, and a restarting one may legitimately exit on its first error.
+        // A dead sender wouldn't notice a fault, and a restarting one may exit on its first error.
         let is_spared = !self.is_armed || self.down.contains(&link.from);
         let is_exposed = !is_spared && !self.down.contains(&link.to);
         let is_resuming = self.startups.has_just_restarted(link.from, self.now);

@@ -116,7 +116,7 @@ impl Startups {
         self.recent_restart(node, now).is_some_and(|began| now.since(began) < MIN_STARTUP)
     }
 
-    /// Returns the time at which the node's process began to send requests, if that was only a few seconds ago.
+    /// Returns the time of the first request after the node's restart, if that was a few seconds ago.
     pub(super) fn recent_restart(&self, node: NodeId, now: Time) -> Option<Time> {
         let node = self.nodes.get(&node).filter(|node| node.has_restarted)?;
         node.process.as_ref().map(|new| new.began).filter(|began| now.since(*began) < MAX_STARTUP)
