@@ -26,6 +26,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 while sys.argv[1] == "worker":
     call_store()
     time.sleep(0.1)
+socketserver.TCPServer.allow_reuse_address = True
 socketserver.ThreadingTCPServer((sys.argv[2], int(sys.argv[3])), Handler).serve_forever()
 "#;
 
