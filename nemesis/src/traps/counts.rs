@@ -47,7 +47,7 @@ impl Access {
     }
 }
 
-/// What a response says about its request.
+/// The outcome that a response reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ResponseKind {
     /// The response has content.

@@ -138,7 +138,7 @@ impl Player {
                 if self.cluster.retry_restart(*node, &faulty).map_err(heal_error(&heal.active.fault))? {
                     let node = self.roles().label(&[*node].into());
                     self.report(&format!(
-                        "restarted {node}, which had exited while an earlier role was down"
+                        "restarted {node}, which had exited during or after a fault at an earlier role"
                     ));
                 }
             }
